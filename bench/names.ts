@@ -5,6 +5,7 @@ export const benchmarks: Readonly<Record<string, string>> = {
   cluster: 'replicated writes, against etcd',
   cold: 'cold starts of functions',
   container: 'cold starts and calls of containers',
+  database: 'snapshots of a large PostgreSQL, on ext4 and on Btrfs',
   density: 'how many apps fit into a small machine',
   deploy: 'deploys and starts of a large directory',
   failover: 'the pause after the loss of the leader, against etcd',

@@ -1,10 +1,11 @@
 /** Restores the volumes for whose snapshot the original's disk had no room. */
 
 import { mkdirSync, rmSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { packsDirName } from '../cluster/files/packs.ts'
 import { openWithoutSnapshots, volumes } from '../store/state/kinds/volumes.ts'
 import type { Tx } from '../store/state/rows.ts'
+import { makeSubvolume } from '../volumes/disk/btrfs.ts'
 import { checkOut, sealCheckout } from '../volumes/disk/checkout.ts'
 import { syncFileSystem } from '../volumes/disk/system.ts'
 
@@ -19,7 +20,8 @@ export function unpackLargeVolume(tx: Tx, dataDir: string, id: string): void {
   // Volumes with equal content share packs.
   const stillUsed = new Set(volumes.queries(tx).volumePacks())
   const consumes = Object.keys(snapshot.packs).filter(hash => !stillUsed.has(hash))
-  mkdirSync(dir, { recursive: true, mode: 0o700 })
+  mkdirSync(dirname(dir), { recursive: true, mode: 0o700 })
+  makeSubvolume(dir)
   checkOut({ dir, packsDir, root: snapshot.root, isDurable: false, consumes })
   sealCheckout(dir)
   for (const hash of consumes) rmSync(join(packsDir, hash), { force: true })

@@ -85,6 +85,23 @@ export const EXT4_SUPER_MAGIC = 0xef53
 export const TMPFS_MAGIC = 0x0102_1994
 export const XFS_SUPER_MAGIC = 0x5846_5342
 
+// btrfs-ioctl(2)
+export const BTRFS_IOC_SNAP_CREATE = 0x5000_9401
+export const BTRFS_IOC_SUBVOL_CREATE = 0x5000_940e
+export const BTRFS_IOC_SNAP_DESTROY = 0x5000_940f
+export const BTRFS_IOC_FS_INFO = 0x8400_941f
+/** The inode of a subvolume's top directory. */
+export const BTRFS_FIRST_FREE_OBJECTID = 256
+/** The inode of what a snapshot has in the place of a nested subvolume. */
+export const BTRFS_EMPTY_SUBVOL_DIR_OBJECTID = 2
+
+// ioctl_iflags(2)
+export const FS_IOC_SETFLAGS = 0x4008_6602
+export const FS_NOCOW_FL = 0x80_0000
+
+// posix_fadvise(2)
+export const POSIX_FADV_DONTNEED = 4
+
 // ioctl_tty(2)
 export const TIOCSCTTY = 0x540e
 export const TIOCSWINSZ = 0x5414

@@ -16,6 +16,7 @@ export const syscallNumbers = {
   dup3: [292, 24],
   execve: [59, 221],
   execveat: [322, 281],
+  fadvise64: [221, 223],
   fallocate: [285, 47],
   fanotify_init: [300, 262],
   fanotify_mark: [301, 263],

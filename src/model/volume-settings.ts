@@ -5,6 +5,7 @@ import type { Rollout } from './deploys/rollout.ts'
 import { functionSettings } from './function-settings.ts'
 import type { PlacedMount } from './named-volumes/layout.ts'
 import type { Annotations, App, Fn } from './objects.ts'
+import type { SnapshotTimes } from './schedules/snapshot-times.ts'
 import { needsEmptyVolume, replicaGroupOf } from './services/replica-groups.ts'
 import { annotationKeyOf, defaultsOf, readSettings } from './setting.ts'
 
@@ -88,6 +89,16 @@ export function sharedSettingsOf(members: readonly StoredFn[]): {
     failsOver:
       all.some(one => one.failsOver) && !members.some(({ fn }) => replicaGroupOf(fn.annotations)),
   }
+}
+
+/** The other members of a replica group have a member's latest writes. */
+const memberIntervalMs = 3_600_000
+
+/** What the functions of a volume ask for. Undefined if fnd chooses the times of its snapshots. */
+export function snapshotTimesOf(members: readonly StoredFn[]): SnapshotTimes[] | undefined {
+  const given = members.flatMap(({ fn }) => volumeSettings(fn.annotations).snapshotEvery ?? [])
+  if (given.length > 0) return [...new Set(given)].sort()
+  return members.some(({ fn }) => replicaGroupOf(fn.annotations)) ? [memberIntervalMs] : undefined
 }
 
 export function membersOf<T extends StoredFn>(volume: string, routes: readonly T[]): T[] {

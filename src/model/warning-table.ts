@@ -136,8 +136,15 @@ const volumes = {
       'Snapshots were deleted in the last day to free space. It changes the exit code only with `--strict`.',
     remedy: 'Enlarge the disk to keep more.',
   },
+  'volume-snapshot-slow': {
+    meaning:
+      "A volume's last snapshot froze its app for over a second. It changes the exit code only with `--strict`.",
+    remedy:
+      'Use [Btrfs, a replica group or `snapshot_every`](../topics/volumes.md#large-databases).',
+  },
   'volume-snapshot-overdue': {
-    meaning: 'Writes to a volume may have waited for a snapshot for more than two minutes.',
+    meaning:
+      'Writes to a volume may have waited for a snapshot for more than two minutes, or well beyond its `snapshot_every`.',
     remedy:
       'Wait for a release command or a large copy, or check the disks and the network. After a [long pause](../topics/volumes.md#snapshots), `fnd volumes snapshot` takes one at once.',
   },

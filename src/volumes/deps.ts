@@ -2,6 +2,7 @@
 
 import type { Logger } from '../base/log.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
+import type { SnapshotTimes } from '../model/schedules/snapshot-times.ts'
 import type { StoredSnapshot, Volume } from '../model/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Captured, CaptureRequest } from './disk/capture.ts'
@@ -10,6 +11,8 @@ import type { VolumeServers } from './snapshots/plan.ts'
 
 export interface CaptureOptions
   extends Pick<CaptureRequest, 'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin'> {
+  /** Without writers, the length of the pause does not matter. */
+  readonly hasWriters?: boolean
   /** Decides, after the copying ahead, whether `frozen` is needed. */
   readonly needsPause: (hasChanges: boolean) => Promise<boolean>
   /** Runs a task while nothing writes. */
@@ -40,6 +43,8 @@ export interface VolumeUsers {
   stopGroupsOf?(name: string, users: readonly string[]): (readonly string[])[]
   serversIn?(app: string): VolumeServers
   settingsOf(name: string): { readonly limitBytes: number; readonly failsOver: boolean }
+  /** Undefined if fnd chooses the times of the periodic snapshots. */
+  snapshotTimesOf?(name: string): readonly SnapshotTimes[] | undefined
   /** Lets running calls finish, and stops the instances. */
   evict(name: string, user: string, reason: string): Promise<void>
   /** The instances are about to be killed with their calls. */

@@ -3,8 +3,11 @@
  *
  *   volumes/<id>/<epoch>/files/<path>/   what the app sees; slashes in the path are encoded
  *   volumes/<id>/<epoch>/catalog.db      the index of its last snapshot
+ *   volumes/<id>/<epoch>/scratch/        in a subvolume, files on their way into or out of it
  *   volumes/rescued/                     files of instances on their way into a volume
  *   volumes/scratch/<random>/            copies that are being built, read or deleted
+ *
+ * On Btrfs, the directory of an epoch is a subvolume. No file can be renamed across its boundary.
  */
 
 import { existsSync, mkdirSync, readdirSync, renameSync } from 'node:fs'
@@ -18,12 +21,15 @@ import { systemClock } from '../base/time/clock.ts'
 import { withTimeout } from '../base/time/wait.ts'
 import type { Packs } from '../cluster/files/packs.ts'
 import type { StoredSnapshot, Volume } from '../model/volume.ts'
+import { isOnBtrfs } from '../store/disk/btrfs.ts'
 import { ballastBytesOf, spaceForVolumes } from '../store/disk/volume-space.ts'
 import type { CaptureOptions } from './deps.ts'
+import { isSubvolume } from './disk/btrfs.ts'
 import type { Captured } from './disk/capture.ts'
 import type { CheckoutRequest } from './disk/checkout.ts'
 import { VolumeThread } from './disk/thread-client.ts'
 import { whyExhausted } from './room/ballast.ts'
+import { type CaptureJob, captureFromSubvolume, captureInPlace } from './snapshots/capture-steps.ts'
 
 /** The directory that a move is building here. */
 interface Staged {
@@ -44,9 +50,18 @@ export function sourceOf(dir: string, path: string): string {
 const residentIdleMs = 90_000
 /** About the time that another thread takes to start. */
 const turnMsMax = 100
+/** A node can go back to an earlier release until then, and those cannot work in a subvolume. */
+const subvolumesSince = 11
+const btrfsSnapshotSuffix = '.snapshot'
 
 export class Directories implements Disposable {
   readonly root: string
+  readonly isOnBtrfs: boolean
+  /** Why the last snapshot could not be read from one of Btrfs, by the name of the volume. */
+  readonly obstacles = new Map<string, string>()
+  readonly #clusterVersion: () => number
+  /** Keeps new names apart from those of an earlier run, which may still be being deleted. */
+  readonly #runId = crypto.randomUUID()
   readonly #packs: Packs
   readonly #log: Logger
   /** Each job has a thread of its own, so that a huge volume holds up no other. */
@@ -60,14 +75,16 @@ export class Directories implements Disposable {
   readonly #fullScans = new Map<string, string>()
   #isClosed = false
 
-  constructor(dataDir: string, packs: Packs, log: Logger) {
+  constructor(dataDir: string, packs: Packs, log: Logger, clusterVersion: () => number) {
+    this.#clusterVersion = clusterVersion
     this.root = resolve(dataDir, 'volumes')
     this.#packs = packs
     this.#log = log
     const scratch = join(this.root, 'scratch')
     mkdirSync(scratch, { recursive: true, mode: 0o700 })
     fsyncDirSync(dataDir)
-    for (const name of readdirSync(scratch)) void this.#delete(join(scratch, name))
+    this.isOnBtrfs = isOnBtrfs(this.root)
+    for (const dir of this.#listScratch()) void this.#delete(dir)
   }
 
   dirOf({ id, epoch }: Pick<Volume, 'id' | 'epoch'>): string {
@@ -101,22 +118,17 @@ export class Directories implements Disposable {
   /** Writes the packs of a snapshot on this node. */
   async capture(
     volume: Volume,
-    { needsPause, frozen, ...options }: CaptureOptions,
+    { needsPause, frozen, hasWriters, ...options }: CaptureOptions,
   ): Promise<Captured> {
     const { files, dir: packsDir } = this.#packs
     const damaged = Array.from(files.damaged.entries(), ([hash]) => hash)
     const dir = this.dirOf(volume)
     const take = async (thread: VolumeThread): Promise<Captured> => {
-      thread.isPinned = true
-      try {
-        const hasChanges = await thread.call('copyAhead', { ...options, dir, packsDir, damaged })
-        if (await needsPause(hasChanges))
-          await frozen(async () => this.#reportFullScan(volume, await thread.call('copyRest')))
-        return await thread.call('finishCapture')
-      } finally {
-        thread.isPinned = false
-        await thread.call('endCapture')
-      }
+      const draftsDir = isSubvolume(dir) ? this.#captureDirOf(volume, '.drafts') : undefined
+      const request = { ...options, dir, packsDir, draftsDir, damaged }
+      const job = { thread, request, needsPause, frozen }
+      const captured = this.isOnBtrfs && hasWriters && (await this.#captureOnBtrfs(volume, job))
+      return captured || captureInPlace(job, reason => this.#reportFullScan(volume, reason))
     }
     // Only periodic snapshots compact, and nobody waits for those.
     const taking = options.compacts ? this.#withThreadInTurn(take) : this.#withThread(take)
@@ -135,7 +147,7 @@ export class Directories implements Disposable {
   /** Whether a snapshot or a copy in progress takes space that it may give back. */
   hasTemporaryFiles(): boolean {
     const isCapturing = this.#threads.values().some(thread => thread.isPinned)
-    return isCapturing || readdirSync(join(this.root, 'scratch')).length > 0
+    return isCapturing || this.#listScratch().length > 0
   }
 
   isStaged(id: string): boolean {
@@ -145,11 +157,13 @@ export class Directories implements Disposable {
   async stage(id: string, snapshot: StoredSnapshot): Promise<void> {
     const staged = this.#staged.get(id) ?? { dir: this.#newScratchDir(), verified: new Set() }
     this.#staged.set(id, staged)
+    await this.#prepareEpochDir(staged.dir)
     await this.#checkOut(snapshot, staged, { isDurable: true })
   }
 
   async install(volume: Volume): Promise<void> {
     const dir = this.#staged.get(volume.id)?.dir ?? this.#newScratchDir()
+    await this.#prepareEpochDir(dir)
     await this.run('sealCheckout', dir)
     await (volume.last === undefined ? fsyncDir(dir) : this.run('syncFileSystem', dir))
     const target = this.dirOf(volume)
@@ -171,8 +185,9 @@ export class Directories implements Disposable {
       throw new FndError('disk-full')
   }
 
-  scratch(): Scratch {
-    const dir = this.#newScratchDir()
+  /** Files can be renamed from the result into `epochDir`. */
+  scratch(epochDir?: string): Scratch {
+    const dir = this.#newScratchDir(epochDir)
     mkdirSync(dir)
     return { dir, [Symbol.asyncDispose]: () => this.#delete(dir) }
   }
@@ -184,20 +199,55 @@ export class Directories implements Disposable {
     await this.run('sealCheckout', dir)
   }
 
-  /** The directory is gone at once, and its space is freed in the background. */
-  discard(dir: string): void {
-    void this.discardAndWait(dir)
+  /**
+   * The directory is gone at once, and its space is freed in the background. For a part of a volume,
+   * pass the `epochDir` that contains it.
+   */
+  discard(dir: string, epochDir?: string): void {
+    void this.discardAndWait(dir, epochDir)
   }
 
-  discardAndWait(dir: string): Promise<void> {
-    const doomed = this.#newScratchDir()
+  discardAndWait(dir: string, epochDir?: string): Promise<void> {
+    const doomed = this.#newScratchDir(epochDir)
     renameSync(dir, doomed)
     return this.#delete(doomed)
+  }
+
+  /** Resolves when the space of deleted files counts as free, which Btrfs delays by up to 30 s. */
+  async commitDeletions(): Promise<void> {
+    if (this.isOnBtrfs) await this.run('syncFileSystem', this.root)
   }
 
   [Symbol.dispose](): void {
     this.#isClosed = true
     for (const thread of this.#threads) thread[Symbol.dispose]()
+  }
+
+  async #prepareEpochDir(dir: string): Promise<void> {
+    if (this.isOnBtrfs && this.#clusterVersion() >= subvolumesSince && !existsSync(dir))
+      await this.run('makeSubvolume', dir)
+  }
+
+  /** Undefined if the files must be read in place. */
+  async #captureOnBtrfs(volume: Volume, job: CaptureJob): Promise<Captured | undefined> {
+    const { name } = volume
+    const copy = this.#captureDirOf(volume, btrfsSnapshotSuffix)
+    const run = job.thread.call.bind(job.thread)
+    await using _ = { [Symbol.asyncDispose]: () => this.#delete(copy, run) }
+    const result = await captureFromSubvolume(job, copy)
+    if (typeof result !== 'string') {
+      this.obstacles.delete(name)
+      return result
+    }
+    if (result !== this.obstacles.get(name))
+      this.#log.warn({ volume: name, reason: result }, 'a volume is read without a Btrfs snapshot')
+    this.obstacles.set(name, result)
+    return undefined
+  }
+
+  /** Each snapshot of an epoch uses the same name, so what cannot be deleted does not pile up. */
+  #captureDirOf({ id, epoch }: Volume, suffix: string): string {
+    return join(this.root, 'scratch', `${this.#runId}.${id}.${epoch}${suffix}`)
   }
 
   async #checkOut(
@@ -220,12 +270,24 @@ export class Directories implements Disposable {
     this.#log.warn({ volume: name, reason }, 'a snapshot had to check all files during its pause')
   }
 
-  #newScratchDir(): string {
-    return join(this.root, 'scratch', crypto.randomUUID())
+  #newScratchDir(epochDir?: string): string {
+    const parent = join(epochDir && isSubvolume(epochDir) ? epochDir : this.root, 'scratch')
+    mkdirSync(parent, { recursive: true, mode: 0o700 })
+    return join(parent, crypto.randomUUID())
   }
 
-  async #delete(dir: string): Promise<void> {
-    await this.run('removeTree', dir).catch(({ message: reason }) => {
+  #listScratch(): string[] {
+    const epochDirs = this.isOnBtrfs ? this.list().map(one => this.dirOf(one)) : []
+    return [this.root, ...epochDirs]
+      .map(dir => join(dir, 'scratch'))
+      .filter(dir => existsSync(dir))
+      .flatMap(dir => readdirSync(dir).map(name => join(dir, name)))
+  }
+
+  async #delete(dir: string, run = this.run): Promise<void> {
+    // Btrfs frees a whole subvolume only later, and a restore needs the space of an epoch at once.
+    const task = dir.endsWith(btrfsSnapshotSuffix) ? 'removeSubvolume' : 'removeTree'
+    await run(task, dir).catch(({ message: reason }) => {
       if (!this.#isClosed) this.#log.warn({ dir, reason }, 'cannot delete a copy of a volume')
     })
   }

@@ -41,8 +41,8 @@ export interface HomeDeps extends VolumeDeps {
   readonly arrivals: Arrivals
   /** Limits the periodic snapshots that a node takes at a time. */
   readonly lanes: Lanes
-  /** Takes the periodic snapshots of all volumes of the app. */
-  readonly snapshotApp: (app: string) => Promise<void>
+  /** Takes the periodic snapshots of those volumes of the app that join a round of this schedule. */
+  readonly snapshotApp: (app: string, schedule: string | undefined) => Promise<void>
   /** Asks for `advance` to be called regularly, until `isSettled`. */
   readonly onUnsettled: () => void
 }
@@ -52,8 +52,6 @@ type Task = 'arrive' | 'open' | 'move' | 'switch' | 'lease' | 'snapshot'
 
 /** Longer work goes on without its lane, so that it does not hold up other volumes. */
 const laneMsMax = 3000
-/** The manual promises a warning when more than this is at risk. */
-const atRiskMsMax = 120_000
 const retryMs = 1000
 const copyRoundsMax = 3
 /** After a longer round of a move, too much may have changed for a short pause. */
@@ -91,7 +89,7 @@ export class Home {
     })
     this.#switching = new Switching(first.name, this.gate, deps.users, () => this.#now())
     const current = (): Volume => this.#current()
-    this.#snapshotter = new Snapshotter({ ...deps, gate: this.gate, current }, first.last)
+    this.#snapshotter = new Snapshotter({ ...deps, gate: this.gate, current }, first)
   }
 
   /** Undefined once the epoch is over. */
@@ -130,7 +128,11 @@ export class Home {
   }
 
   get isSnapshotOverdue(): boolean {
-    return this.atRiskMs > atRiskMsMax
+    return this.#snapshotter.isOverdue
+  }
+
+  get longPause(): Snapshotter['longPause'] {
+    return this.#snapshotter.longPause
   }
 
   /** For how long the last pause still puts off the next periodic snapshot. */
@@ -144,10 +146,10 @@ export class Home {
   }
 
   /** Whether the volume takes part when a periodic snapshot of its app is due. */
-  get joinsPeriodicSnapshot(): boolean {
+  joinsPeriodicSnapshot(schedule: string | undefined): boolean {
     const mayChange = this.gate.wasUsed || this.#deps.users.versionsOf(this.first.name).size > 0
     const isBusy = this.#isStaging || this.#periodicCount > 0
-    return this.mayWrite && mayChange && !isBusy && !this.#snapshotter.mustRest
+    return this.mayWrite && mayChange && !isBusy && this.#snapshotter.joins(schedule)
   }
 
   get #isSnapshotDue(): boolean {
@@ -403,7 +405,7 @@ export class Home {
     await this.#volumeLock.run(() => this.#snapshotter.postponeIfNeedless())
     // The frequent attempts after a failure must not pause the rest of the app each time.
     if (this.#isSnapshotDue && !this.snapshotFailure)
-      await this.#deps.snapshotApp(appOfVolume(this.first.name))
+      await this.#deps.snapshotApp(appOfVolume(this.first.name), this.#snapshotter.schedule)
     if (this.#isSnapshotDue && this.mayWrite) await this.snapshotPeriodically()
   }
 

@@ -115,10 +115,10 @@ export class Merging {
     const home = await this.#service.homeOf(into)
     const snapshot = view.snapshot(await this.#service.require(from), number)
     await reclaimer.makeRoom(totalBytes(snapshot.sizes))
-    await using scratch = dirs.scratch()
+    const dir = dirs.dirOf(home.first)
+    await using scratch = dirs.scratch(dir)
     await dirs.copyTo(scratch.dir, snapshot)
     await dirs.run('syncFileSystem', scratch.dir)
-    const dir = dirs.dirOf(home.first)
     const markersIn = (one: string) => readdirSync(join(one, 'files')).filter(isIdMarker)
     if (markersIn(scratch.dir).join() !== markersIn(dir).join()) {
       throw refusal(
@@ -133,7 +133,7 @@ export class Merging {
       for (const [former, next] of Object.entries(moves)) {
         const [source, target] = [sourceOf(scratch.dir, former), sourceOf(dir, next)]
         // An interrupted merge may have left a copy.
-        if (existsSync(target)) dirs.discard(target)
+        if (existsSync(target)) dirs.discard(target, dir)
         if (existsSync(source)) renameSync(source, target)
         if (existsSync(stateFileOf(source))) renameSync(stateFileOf(source), stateFileOf(target))
       }

@@ -63,7 +63,7 @@ export async function mountOf(
     if (!gate.isUsedBy(spec.fnName)) narrowTo(dir, one.volumePath)
     await earlier?.adoption.adopt(spec.volume?.name ?? '', one.volumePath)
     if (!existsSync(one.source)) {
-      if (one.hasSeed) await seed(deps, spec, one, innerPathsOf(dir, one.volumePath))
+      if (one.hasSeed) await seed(deps, spec, dir, one)
       await makeDir(one.source, 0o755)
     }
     if (!gate.isUsedBy(spec.fnName)) widenTo(dir, one.volumePath)
@@ -114,7 +114,7 @@ async function prepareNamed(
   for (const one of named.filter(({ syncedPath }) => syncedPath === undefined)) {
     // A reader must not put its image's files into the folder of another service.
     if (prepareSubpath(dir, one) || (one.subpath !== undefined && one.isReadOnly)) continue
-    await fillIfEmpty({ dirs: deps.dirs, docker: deps.exec.docker, gate }, spec, one)
+    await fillIfEmpty({ dirs: deps.dirs, docker: deps.exec.docker, gate, dir }, spec, one)
     if (!one.isReadOnly) await takeFromProcess(deps, spec, one.source)
     await applyStatedMode(deps.exec.docker, spec, one)
   }
@@ -149,20 +149,20 @@ function uidOf({ exec }: MountDeps, { image, volume }: FnSpec): number {
   return exec.driver.volumeUid(volume?.name ?? '')
 }
 
-/** A new volume begins with what the code has at its path, except where `innerPaths` will go. */
+/** A new volume begins with what the code has at its path, except where inner paths will go. */
 async function seed(
   { dirs, cluster, exec }: MountDeps,
   spec: FnSpec,
-  { path, source }: VolumeDir,
-  innerPaths: readonly string[],
+  dir: string,
+  { path, source, volumePath }: VolumeDir & { readonly volumePath: string },
 ): Promise<void> {
-  await using scratch = dirs.scratch()
+  await using scratch = dirs.scratch(dir)
   const hash = /^bundle:(.*)/.exec(spec.image)?.[1]
   const code = join(scratch.dir, 'code')
   const draft = hash === undefined ? code : join(code, path)
   if (hash !== undefined) await cluster.replicator.copy(hash, code)
   else await copyFromImage(exec.docker, { spec, path, draft, checkRoom: () => dirs.checkRoom() })
-  for (const inner of innerPaths)
+  for (const inner of innerPathsOf(dir, volumePath))
     if (hasDirectory(draft, inner)) await dirs.run('removeTree', join(draft, inner))
   await dirs.run('syncFileSystem', scratch.dir)
   await rename(draft, source)

@@ -25,11 +25,13 @@ export interface NamedMountDeps {
   readonly dirs: Directories
   readonly docker: DockerRuntime
   readonly gate: VolumeGate
+  /** The directory of an epoch, or a copy. */
+  readonly dir: string
 }
 
 /** As in Docker, an empty volume gets what the image has at the mount point, with its owner. */
 export async function fillIfEmpty(
-  { dirs, docker, gate }: NamedMountDeps,
+  { dirs, docker, gate, dir }: NamedMountDeps,
   spec: FnSpec,
   { path, source, isReadOnly = false }: VolumeDir,
 ): Promise<void> {
@@ -39,7 +41,7 @@ export async function fillIfEmpty(
   }
   // A service that is running has had its turn, and its entry point may have chosen another owner.
   if (existsSync(source) && (gate.isUsedBy(spec.fnName) || !isUnfilled(source))) return
-  await using scratch = dirs.scratch()
+  await using scratch = dirs.scratch(dir)
   const draft = join(scratch.dir, 'image')
   const checkRoom = () => dirs.checkRoom()
   const isOfImage = await copyFromImage(docker, { spec, path, draft, isReadOnly, checkRoom })

@@ -95,7 +95,8 @@ export class NodeVolumes implements AsyncDisposable {
   constructor(deps: NodeVolumesDeps, members: VolumeMembers) {
     const { cluster, config, packs, log } = deps
     const resources = this.#resources
-    this.dirs = resources.use(new Directories(config.dataDir, packs, log))
+    const clusterVersion = (): number => cluster.state.clusterVersion()
+    this.dirs = resources.use(new Directories(config.dataDir, packs, log, clusterVersion))
     this.deps = { ...deps, dirs: this.dirs }
     this.users = new FunctionUsers(
       deps,

@@ -249,7 +249,7 @@ export class OperatorCommands {
           for (const mounted of mountedDirsOf(users.members.of(name)))
             narrowTo(dirs.dirOf(home.first), mounted)
           rmSync(stateFileOf(source), { force: true })
-          dirs.discard(source)
+          dirs.discard(source, dirs.dirOf(home.first))
           await this.#service.space.measureNow(home)
         })
       }
@@ -315,7 +315,7 @@ export class OperatorCommands {
         tar,
       )
     const home = await this.#service.homeOf(name)
-    await using scratch = dirs.scratch()
+    await using scratch = dirs.scratch(dirs.dirOf(home.first))
     const owners = keepsOwners ? keptOwnersFor(this.#service, home) : {}
     await this.#unpack(tar, scratch.dir, users.settingsOf(name).limitBytes, owners)
     // A service that is stopped may never have mounted its names.
@@ -353,7 +353,7 @@ export class OperatorCommands {
       return
     }
     const home = await this.#service.homeOf(name)
-    await using scratch = dirs.scratch()
+    await using scratch = dirs.scratch(dirs.dirOf(home.first))
     const draft = join(scratch.dir, 'files')
     mkdirSync(draft)
     // A backup may hold a volume that was above its limit, which can be raised only afterwards.

@@ -55,7 +55,7 @@ export class VolumeReconciler implements Disposable {
       view,
       arrivals: new Arrivals(deps, view),
       lanes: new Lanes(4),
-      snapshotApp: app => this.appSnapshots.takePeriodic(app),
+      snapshotApp: (app, schedule) => this.appSnapshots.takePeriodic(app, schedule),
       onUnsettled: () => this.#unsettle(),
     }
     this.#failover = new Failover(deps, view)

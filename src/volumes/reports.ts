@@ -20,9 +20,10 @@ import { sourceOf } from './directories.ts'
 import { replaceHint, sharingWarnings } from './groups/warnings.ts'
 import type { Home } from './home.ts'
 import type { NodeVolumes } from './node-volumes.ts'
+import { pauseWarnings, snapshotWarnings } from './snapshots/warnings.ts'
 import { liveKeysOf } from './sync/mounts.ts'
 import { readSyncReport } from './sync/state.ts'
-import { ageText, lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
+import { lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
 
 type HomeReport = is.Infer<typeof isHomeReport>
 const isHomeReport = is.object({
@@ -187,7 +188,7 @@ export class VolumeReports {
   }
 
   #ownWarnings(): Warning[] {
-    const { reconciler, space, setAside, users, view } = this.#service
+    const { reconciler, space, setAside, users, view, dirs } = this.#service
     const warnings: Warning[] = setAside.map(({ name, dir }) => ({
       code: 'volume-set-aside',
       message: `${dir} is a former copy of the volume ${name}, set aside with its newer writes`,
@@ -199,12 +200,12 @@ export class VolumeReports {
       const { sizes, whyFull, limitBytes } = space.usageOf(home)
       const volume = home.volume ?? home.first
       if (home.problem) warnings.push(this.#unavailableWarning(volume, home.problem))
+      const [member] = users.members.of(name)
+      const service = member ? `${member.app.name}/${member.fn.name}` : name
       if (whyFull !== undefined || totalBytes(sizes) > almostFullShare * limitBytes) {
         const state = whyFull
           ? `is full, and its app is stopped: ${whyFull}`
           : `holds ${sizeText(totalBytes(sizes))}, and its limit is ${sizeText(limitBytes)}`
-        const [member] = users.members.of(name)
-        const service = member ? `${member.app.name}/${member.fn.name}` : name
         const growth =
           totalBytes(sizes) > almostFullShare * limitBytes
             ? `run: fnd fns update ${shellWord(service)} --volume-size <size>`
@@ -216,7 +217,8 @@ export class VolumeReports {
           hint: `delete files with fnd volumes rm ${shellWord(name)} <path>, or ${growth}`,
         })
       }
-      warnings.push(...snapshotWarnings(home, volume))
+      const context = { service, isOnBtrfs: dirs.isOnBtrfs, obstacle: dirs.obstacles.get(name) }
+      warnings.push(...snapshotWarnings(home, volume), ...pauseWarnings(home, context))
     }
     return warnings
   }
@@ -278,25 +280,6 @@ export class VolumeReports {
       gauge('fnd_volume_snapshot_pause_seconds', home => (home.volume?.last?.pauseMs ?? 0) / 1000),
     ]
   }
-}
-
-function snapshotWarnings(home: Home, volume: Volume): Warning[] {
-  const { name } = volume
-  const age = lastSnapshotText(volume, Date.now())
-  if (home.snapshotFailure !== undefined) {
-    const message = `the volume ${name} cannot be copied, and ${age}: ${home.snapshotFailure}`
-    const hint = 'fnd keeps trying; check the free disk space of all nodes'
-    return [{ code: 'volume-snapshot-failed', message, subject: name, hint }]
-  }
-  if (!home.isSnapshotOverdue || home.problem) return []
-  const atRisk = `the writes of up to ${ageText(home.atRiskMs)} are at risk`
-  const message = `a snapshot of the volume ${name} is overdue, so ${atRisk}; ${age}`
-  const hint =
-    home.restMs > 0
-      ? `the last one froze the app for long, so the next waits ${ageText(home.restMs)} more; ` +
-        `to take one now, run: fnd volumes snapshot ${shellWord(name)}`
-      : 'wait for a slow restart or a large copy to end, or check the disks and network'
-  return [{ code: 'volume-snapshot-overdue', message, subject: name, hint }]
 }
 
 function unavailableWarning(volume: Volume, reason: string): Warning {

@@ -8,11 +8,17 @@ import { isOperational } from '../exec/docker/failures.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { VolumeSpec } from '../exec/files/volume.ts'
 import type { ExecParts } from '../exec/parts.ts'
+import type { SnapshotTimes } from '../model/schedules/snapshot-times.ts'
 import { stopGroupsOf } from '../model/services/order.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { volumeMbMax } from '../model/setting-sections/volume.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
-import { hasVolume, sharedSettingsOf, volumeNameOf } from '../model/volume-settings.ts'
+import {
+  hasVolume,
+  sharedSettingsOf,
+  snapshotTimesOf,
+  volumeNameOf,
+} from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { VolumeUsers } from './deps.ts'
 import { findMounterOf } from './foreign-mounts.ts'
@@ -34,6 +40,7 @@ type Settings = ReturnType<VolumeUsers['settingsOf']>
 export class FunctionUsers implements VolumeUsers {
   readonly #deps: UsersDeps
   readonly #settings = new WeakMap<readonly FnRoute[], Settings>()
+  readonly #times = new WeakMap<readonly FnRoute[], SnapshotTimes[] | undefined>()
   readonly members: VolumeMembers
 
   /** The volumes that were found to be in no container, although no daemon could confirm it. */
@@ -66,6 +73,12 @@ export class FunctionUsers implements VolumeUsers {
     const settings = { limitBytes: (members[0] ? sizeMb : volumeMbMax) * 2 ** 20, failsOver }
     this.#settings.set(members, settings)
     return settings
+  }
+
+  snapshotTimesOf(name: string): readonly SnapshotTimes[] | undefined {
+    const members = this.members.of(name)
+    if (!this.#times.has(members)) this.#times.set(members, snapshotTimesOf(members))
+    return this.#times.get(members)
   }
 
   stopGroupsOf(name: string, users: readonly string[]): string[][] {

@@ -183,6 +183,10 @@ const samples: Readonly<Record<string, Samples>> = {
   'keep-image-volumes': { valid: [['true', true]], invalid: texts('maybe') },
   'volume-size': { valid: [...numbers(102_400, 1), ['2GiB', 2048]], invalid: numbers(-1, 102_401) },
   'volume-failover': { valid: [['true', true]], invalid: texts('maybe') },
+  'snapshot-every': {
+    valid: texts('1h', '30d', '0 3 * * *', '@daily'),
+    invalid: texts('500ms', '31d', 'often', '61 * * * *', '0 0 30 2 *'),
+  },
   'replica-group': { ...words('db', 'cache'), invalid: texts('DB', 'a.b', '5') },
   'primary-check': {
     ...words(':8008/primary', ':80/'),
@@ -285,6 +289,7 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   spa: [],
   'volume-size': [],
   'volume-failover': [],
+  'snapshot-every': [],
   'rate-limit-by': [],
   'async-methods': [],
   'async-status': [],

@@ -65,7 +65,7 @@ function openLeader(volumes: Volume[]) {
       if (name.startsWith('slow')) await Promise.withResolvers().promise
       if (files.pauseMs > 0) await frozen(() => sleep(cluster.clock, files.pauseMs))
       files.snapshots += 1
-      return { root: 'new', packs: {} }
+      return { root: 'new', packs: {}, sizes: { data: 2 ** 33 } }
     },
   }
   const users = {
@@ -95,24 +95,25 @@ test('a start of fnd does not put off a snapshot that is due', async () => {
   expect(['old', 'recent'].map(name => node.view.get(name)?.last?.root)).toEqual(['new', 'old'])
 })
 
-test('after a long pause, a snapshot is overdue once a write has waited two minutes', async () => {
+test('after long pauses, a snapshot is overdue once a write has waited two minutes', async () => {
   using node = openLeader([aVolume('a/f', 1)])
   await pass(1)
   const home = node.homes.get('a/f')
   const writer = { released: Promise.withResolvers().promise, freeze: async () => undefined }
   await home?.gate.pass('f', 0)(async () => ({ ...writer, stop: async () => undefined }) as never)
   Object.assign(node.files, { pauseMs: 5000, changedMs: Date.now() })
+  void home?.snapshot('manual')
   await pass(300)
-  expect(node.files.snapshots).toBe(1)
+  expect(node.files.snapshots).toBe(2)
   expect(home?.isSnapshotOverdue).toBe(false)
   node.files.changedMs = Date.now()
   await pass(50)
   expect(home?.isSnapshotOverdue).toBe(false)
   await pass(71)
-  expect([home?.isSnapshotOverdue, node.files.snapshots]).toEqual([true, 1])
+  expect([home?.isSnapshotOverdue, node.files.snapshots]).toEqual([true, 2])
   expect(home?.restMs).toBeWithin(200_000, 300_000)
   await pass(260)
-  expect([home?.isSnapshotOverdue, node.files.snapshots]).toEqual([false, 2])
+  expect([home?.isSnapshotOverdue, node.files.snapshots]).toEqual([false, 3])
 })
 
 test('nothing is at risk while nothing has mounted the volume', async () => {

@@ -144,12 +144,26 @@ test('packs that are lost or mostly unused are replaced', async () => {
   writeFileSync(at('kept'), 'kept')
   writeFileSync(at('large'), randomBytes(2 ** 21))
   await letTimesAge()
-  snapshot(() => rmSync(at('large')))
+  snapshot()
+  rmSync(at('large'))
+  snapshot()
   const { packs } = snapshot()
   expect(totalBytes(packs)).toBeLessThan(chunkBytes)
   for (const hash of Object.keys(packs)) rmSync(join(base, 'packs', hash))
   copy(snapshot())
   expect(contentOf(at('', 'copy'))).toEqual(contentOf(at('')))
+})
+
+test.each([3, 33])('%d MiB that change again during a snapshot are stored once', mib => {
+  const bytes = 36 * 2 ** 20 + 5
+  writeFileSync(at('db'), randomBytes(bytes))
+  const taken = snapshot(() => writeAt(at('db'), 0, randomBytes(mib * 2 ** 20)))
+  const stored = readdirSync(join(base, 'packs')).map(hash => statSync(join(base, 'packs', hash)))
+  expect(stored.reduce((sum, { size }) => sum + size, 0)).toBe(taken.copiedBytes)
+  expect(taken.copiedBytes).toBeWithin(bytes, bytes + 2 ** 21)
+  copy(taken)
+  expect(contentOf(at('', 'copy'))).toEqual(contentOf(at('')))
+  expect(snapshot().root).toBe(taken.root)
 })
 
 test('links, pipes, holes, odd names and odd modes do no harm', () => {

@@ -2,6 +2,7 @@
 
 import { namedMounts } from '../container-setting-types.ts'
 import { volumeLayout, volumeOptionsMap } from '../named-volumes/layout.ts'
+import { snapshotTimes } from '../schedules/snapshot-times.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import { boolean, mebibytes, volumePaths } from '../setting-types.ts'
 import { replicas } from './replicas.ts'
@@ -74,6 +75,16 @@ export const volume = {
     note: 'See [Losing a node](../topics/recovery.md#losing-a-node).',
     restarts: false,
     ignoredWhen: cannotFailOver,
+  },
+  snapshotEvery: {
+    name: 'snapshot-every',
+    since: 11,
+    type: snapshotTimes,
+    defaultText: 'a minute, or an hour in a replica group',
+    help: 'time between periodic snapshots of the volume, or a cron expression in UTC',
+    note: 'See [Volumes](../topics/volumes.md#choosing-the-interval).',
+    restarts: false,
+    ignoredWhen: hasNoVolume,
   },
 } as const satisfies Section
 

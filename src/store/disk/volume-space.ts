@@ -1,5 +1,6 @@
 import { statfsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { availableBytesOf } from './btrfs.ts'
 
 export interface VolumeSpace {
   readonly freeBytes: number
@@ -10,11 +11,13 @@ export interface VolumeSpace {
 }
 
 export function spaceForVolumes(dir: string): VolumeSpace {
-  const { bavail, blocks, bsize, ffree, files } = statfsSync(dir)
+  const stats = statfsSync(dir)
+  const { blocks, bsize, ffree, files } = stats
+  const freeBytes = availableBytesOf(dir, stats)
   const reserveBytes = Math.min(2 ** 30, Math.max(2 ** 27, (blocks * bsize) / 20))
   return {
-    freeBytes: bavail * bsize,
-    spareBytes: bavail * bsize - reserveBytes,
+    freeBytes,
+    spareBytes: freeBytes - reserveBytes,
     reserveBytes,
     lacksInodes: ffree < Math.min(files / 4, 20_000),
   }

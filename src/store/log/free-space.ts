@@ -1,9 +1,8 @@
-import { statfsSync } from 'node:fs'
+import { availableBytesOf } from '../disk/btrfs.ts'
 
 /** Bytes available on the filesystem of `dir`. */
 export function freeBytesOf(dir: string): number {
-  const { bavail, bsize } = statfsSync(dir)
-  return bavail * bsize
+  return availableBytesOf(dir)
 }
 
 /**

@@ -16,6 +16,7 @@ import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
 import { critical } from '../../base/faults.ts'
 import { fsyncDir, writeAll } from '../../base/files/fsync.ts'
+import { turnOffCopyOnWrite } from '../disk/btrfs.ts'
 import { sectorBytes } from './journal-sectors.ts'
 import type { JournalFiles, WriteCallback } from './ports.ts'
 import { recoveryHint } from './records.ts'
@@ -92,6 +93,7 @@ export class SyncedJournalFiles implements JournalFiles {
 async function writeZeros(path: string, length: number): Promise<void> {
   const file = await open(path, 'w', 0o600)
   try {
+    turnOffCopyOnWrite(path, file.fd)
     const zeros = new Uint8Array(zerosBytes)
     for (let at = 0; at < length; at += zerosBytes) {
       await writeAll(file, zeros.subarray(0, length - at))

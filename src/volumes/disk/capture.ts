@@ -1,7 +1,7 @@
 /**
  * Takes a snapshot in three steps, of which only the second needs the app to stand still. The first
  * always scans all files. In a large volume it also starts to watch them, so that the second visits
- * only those that have changed or are open.
+ * only those that have changed or are open. On Btrfs, `expectCopy` and `readCopy` replace those two.
  */
 
 import { existsSync, utimesSync } from 'node:fs'
@@ -13,13 +13,16 @@ import { ChangeWatch } from './change-watch.ts'
 import { selectPaths } from './changed-paths.ts'
 import { type PackRange, pageCount, type SnapshotRoot } from './format.ts'
 import { type PackSink, PackWriter, packBytesMax } from './pack-writer.ts'
-import { Scan } from './scan.ts'
+import { dropObsoleteChunks } from './repack.ts'
+import { Scan, type ScanOptions } from './scan.ts'
 import { RecipeWriter } from './unwritten-packs.ts'
 
 export interface CaptureRequest {
   /** Holds `files` and their catalog. */
   readonly dir: string
   readonly packsDir: string
+  /** New packs are renamed from here, so a `dir` that is a subvolume cannot hold them itself. */
+  readonly draftsDir?: string | undefined
   readonly damaged: readonly string[]
   readonly limitBytes: number
   /** Whether there is time to replace wasteful packs. */
@@ -53,10 +56,12 @@ export class Capture implements Disposable {
   /** As of the last scan of all files. */
   #sizes: Captured['sizes'] = {}
   #watch: ChangeWatch | undefined
+  #scanOfCopy: Scan | undefined
 
   constructor(request: CaptureRequest) {
     this.#request = request
-    this.#writer = new PackWriter(join(request.dir, 'drafts'), request.marginBytes)
+    const { draftsDir = join(request.dir, 'drafts') } = request
+    this.#writer = new PackWriter(draftsDir, request.marginBytes)
     this.#catalog = new Catalog(request.dir)
   }
 
@@ -81,10 +86,26 @@ export class Capture implements Disposable {
     return this.#scanChanges() ? undefined : this.#watch?.failure
   }
 
+  /** Call it before the copy is made, so that the next scan finds every change after the copy. */
+  expectCopy(): void {
+    this.#retirePacks()
+    this.#scanOfCopy = this.#newScan({ isOfCopy: true })
+    this.#catalog.beginScan()
+  }
+
+  /** `copy` is a Btrfs snapshot of `dir`, and so has the same inodes and times. */
+  readCopy(copy: string): void {
+    assert(this.#scanOfCopy !== undefined, 'the copy was expected')
+    this.#sizes = this.#scanOfCopy.run(join(copy, 'files'))
+    this.#writer.requireWritten()
+  }
+
   finish(): Captured {
     const [catalog, writer] = [this.#catalog, this.#writer]
     const { packsDir } = this.#request
     const hasChanges = this.#hasChanges()
+    writer.flushesEarly = true
+    if (this.#scanOfCopy === undefined) dropObsoleteChunks(catalog, writer)
     const pages = storePages(catalog, writer)
     if (hasChanges) this.#updatePacks()
     const stored = storeRoot(writer, packsDir, { version: 1, packs: catalog.packs(), pages })
@@ -121,23 +142,23 @@ export class Capture implements Disposable {
       this.#scanAll()
       return false
     }
-    this.#newScan(watch).runOn(this.#files, selectPaths(this.#catalog, watch.topInode, changes))
+    this.#newScan({ watch }).runOn(this.#files, selectPaths(this.#catalog, watch.topInode, changes))
     this.#writer.requireWritten()
     return true
   }
 
   #scanAll(watch?: ChangeWatch): void {
-    this.#sizes = this.#newScan(watch).run(this.#files)
+    this.#sizes = this.#newScan({ watch }).run(this.#files)
     this.#writer.requireWritten()
   }
 
-  #newScan(watch: ChangeWatch | undefined): Scan {
+  #newScan(options: Pick<ScanOptions, 'watch' | 'isOfCopy'>): Scan {
     return new Scan({
       catalog: this.#catalog,
       writer: this.#writer,
       retired: this.#retired,
       readBytesMax: readBytesMaxOf(this.#request.limitBytes),
-      watch,
+      ...options,
     })
   }
 

@@ -2,11 +2,12 @@
 
 import { appendFileSync, mkdirSync, renameSync, rmSync, statSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
-import { FndError } from '../../base/errors.ts'
+import { assert, FndError } from '../../base/errors.ts'
 import { fsyncDirSync, fsyncFile } from '../../base/files/fsync.ts'
 import { hashFile } from '../../base/files/hash-file.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
-import type { PackRange, PackRow } from './format.ts'
+import { chunkBytes, type PackRange, type PackRow } from './format.ts'
+import { Handle, readFully } from './walk.ts'
 
 export const packBytesMax = 32 * 2 ** 20
 
@@ -80,10 +81,48 @@ export class PackWriter implements PackSink, Disposable {
     if (this.#mode === 'counting') throw new NoRoomError(this.bytes)
   }
 
-  /** Moves the packs so far into the store, durably. */
-  publish(store: string): PackRow[] {
+  /** The sizes of the packs that have not been published, by their ids. */
+  draftSizes(): Map<number, number> {
+    this.requireWritten()
+    return new Map(this.#ids.map(id => [id, statSync(this.#pathOf(id)).size]))
+  }
+
+  /** Makes the next chunk begin a new pack. */
+  endPack(): void {
     this.requireWritten()
     this.#offset = packBytesMax
+  }
+
+  hasRoomFor(bytes: number): boolean {
+    return spaceForVolumes(this.#drafts).spareBytes >= bytes + this.#buffered + this.#marginBytes
+  }
+
+  /** Appends again those chunks that are in an ended pack, and returns the locations of all. */
+  copyFromDraft(id: number, chunks: readonly (PackRange | undefined)[]): (PackRange | undefined)[] {
+    using draft = new Handle(this.#pathOf(id))
+    const fd = draft.open()
+    const buffer = Buffer.allocUnsafe(chunkBytes)
+    const copies = chunks.map(location => {
+      if (location?.[0] !== id) return location
+      const [, offset, bytes] = location
+      const chunk = buffer.subarray(0, bytes)
+      const length = readFully(fd, chunk, offset)
+      assert(length === bytes, 'a pack has all its chunks')
+      return this.append(chunk)
+    })
+    this.requireWritten()
+    return copies
+  }
+
+  deleteDraft(id: number): void {
+    this.bytes -= statSync(this.#pathOf(id)).size
+    this.#ids.splice(this.#ids.indexOf(id), 1)
+    rmSync(this.#pathOf(id))
+  }
+
+  /** Moves the packs so far into the store, durably. */
+  publish(store: string): PackRow[] {
+    this.endPack()
     const packs = this.#ids.splice(0).map(id => {
       const path = this.#pathOf(id)
       fsyncFile(path)
@@ -104,7 +143,7 @@ export class PackWriter implements PackSink, Disposable {
 
   #beginPack(): void {
     this.#drain()
-    const hasFullPack = this.#mode === 'writing' && this.#ids.length > 0
+    const hasFullPack = this.#mode === 'writing' && this.#ids.at(-1) === this.#id
     if (this.flushesEarly && hasFullPack) fsyncFile(this.#pathOf(this.#id))
     // Loading `node:crypto` would take almost half of the start of this thread.
     this.#id = crypto.getRandomValues(Buffer.alloc(6)).readUIntBE(0, 6)

@@ -15,7 +15,7 @@ import {
   partBytes,
 } from './format.ts'
 import type { PackSink } from './pack-writer.ts'
-import { type Listed, nextDataOffset, writersOf } from './system.ts'
+import { dropFromCache, type Listed, nextDataOffset, writersOf } from './system.ts'
 import { Handle, readFully, Walk } from './walk.ts'
 
 const block = Buffer.allocUnsafe(32 * chunkBytes)
@@ -44,6 +44,8 @@ export interface ScanOptions {
   readonly readBytesMax: number
   /** Packs the files in about the order of a checkout, which then needs few packs at a time. */
   readonly sorts?: boolean
+  /** Set for a Btrfs snapshot. The caller has begun the scan in the catalog before it was taken. */
+  readonly isOfCopy?: boolean
   /** Observes each entry that is visited, and so knows of its later changes. */
   readonly watch?: ChangeWatch | undefined
 }
@@ -65,7 +67,7 @@ export class Scan {
 
   /** Visits all files, and returns the sizes of the volume's paths. */
   run(files: string): Record<string, number> {
-    this.#catalog.beginScan()
+    if (!this.#options.isOfCopy) this.#catalog.beginScan()
     this.#visitTop(files, 'all')
     return this.#walk.sizes
   }
@@ -157,6 +159,8 @@ export class Scan {
           this.#markChanged(path, number)
         }
       }
+      // A copy has pages of its own, which would displace those that the app needs.
+      if (this.#options.isOfCopy) dropFromCache(fd, start + partBytes)
       offset = nextDataOffset(fd, start + partBytes)
     }
     for (const number of unseen) {

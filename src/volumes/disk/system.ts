@@ -13,6 +13,7 @@ import {
   O_CLOEXEC,
   O_NONBLOCK,
   O_PATH,
+  POSIX_FADV_DONTNEED,
   RENAME_EXCHANGE,
   S_IFDIR,
   S_IFMT,
@@ -21,6 +22,7 @@ import {
   STATX_BASIC_STATS,
 } from '../../linux/constants.ts'
 import { fileSyscall } from '../../linux/libc.ts'
+import { isOnBtrfs } from '../../store/disk/btrfs.ts'
 
 const { EAGAIN, EINVAL, ENOENT, ENOSYS, ENXIO } = constants.errno
 const { O_NOFOLLOW } = fileConstants
@@ -138,6 +140,11 @@ export function nextDataOffset(fd: number, offset: number): number {
   return found === -ENXIO ? Infinity : Math.max(found, offset)
 }
 
+/** Drops the first bytes of a file from the page cache. */
+export function dropFromCache(fd: number, bytes: number): void {
+  fileSyscall('fadvise64', fd, 0, bytes, POSIX_FADV_DONTNEED)
+}
+
 /** The kernel refuses a read lease while a file has writers, and to all but its owner and root. */
 export function writersOf(fd: number): Writers {
   // A writer that comes during the lease would otherwise end fnd with SIGIO.
@@ -151,7 +158,10 @@ export function writersOf(fd: number): Writers {
 /** Takes disk space without writing, where the file system can. */
 export function allocate(path: string, bytes: number): void {
   const fd = openSync(path, 'a')
-  fileSyscall('fallocate', fd, 0, 0, bytes)
+  // Btrfs frees only whole extents when a file shrinks, and each call makes extents of its own.
+  const stepBytes = isOnBtrfs(path) ? 4 * 2 ** 20 : bytes
+  for (let offset = 0; offset < bytes; offset += stepBytes)
+    if (fileSyscall('fallocate', fd, 0, offset, Math.min(stepBytes, bytes - offset)) < 0) break
   closeSync(fd)
 }
 

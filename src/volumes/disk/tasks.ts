@@ -6,6 +6,13 @@ import { finishFill } from '../filling.ts'
 import { applyProjectFiles, findSyncWork, recheckConflicts } from '../sync/apply.ts'
 import { mergeUpload } from '../uploads/merge.ts'
 import { copyHeldDir } from './adopt.ts'
+import {
+  findForeignDirectory,
+  findObstacle,
+  makeSubvolume,
+  removeSubvolume,
+  snapshotSubvolume,
+} from './btrfs.ts'
 import { Capture, type CaptureRequest, captureUnwritten } from './capture.ts'
 import { checkOut, sealCheckout } from './checkout.ts'
 import { findLargest, hasMatches, removeMatches } from './cleanup.ts'
@@ -30,11 +37,21 @@ const tasks = {
     return capture.copyAhead()
   },
   copyRest: () => current().copyRest(),
+  expectCopy(request: CaptureRequest): void {
+    capture = new Capture(request)
+    capture.expectCopy()
+  },
+  readCopy: (copy: string) => current().readCopy(copy),
   finishCapture: () => current().finish(),
   endCapture(): void {
     capture?.[Symbol.dispose]()
     capture = undefined
   },
+  findObstacle,
+  findForeignDirectory,
+  makeSubvolume,
+  snapshotSubvolume,
+  removeSubvolume,
   checkOut,
   copyHeldDir,
   sealCheckout,

@@ -25,6 +25,7 @@ import type { Warning } from '../../model/health.ts'
 import type { Volume } from '../../model/volume.ts'
 import { pathsOutside, volumeSettings } from '../../model/volume-settings.ts'
 import { sourceOf } from '../directories.ts'
+import { isSubvolume } from '../disk/btrfs.ts'
 import { moveUnlessTaken } from '../nesting.ts'
 import type { VolumeReconciler } from '../reconciler.ts'
 import { type Amount, mostWrittenFirst } from './outside-files.ts'
@@ -121,13 +122,17 @@ export class Adoption implements Disposable {
   }
 
   async #take(volume: Volume, path: string, set: WrittenFiles | RescuedSet): Promise<void> {
+    const { dirs } = this.#deps
+    await using scratch = dirs.scratch(dirs.dirOf(volume))
+    const draft = join(scratch.dir, 'adopted')
     if ('dir' in set) {
-      await this.#openToContainer(volume, set.dir)
-      await this.#place(volume, path, set.dir)
+      // Nothing can be renamed into a subvolume.
+      const from = isSubvolume(dirs.dirOf(volume)) ? draft : set.dir
+      if (from === draft) await dirs.run('copyHeldDir', { root: set.dir, names: [] }, draft, [])
+      await this.#openToContainer(volume, from)
+      await this.#place(volume, path, from)
       return this.#rescued.remove(set)
     }
-    await using scratch = this.#deps.dirs.scratch()
-    const draft = join(scratch.dir, 'adopted')
     await set.copyTo(draft)
     // Databases and SSH servers refuse files that others may write.
     if (!set.isOfImage) await this.#openToContainer(volume, draft)

@@ -203,9 +203,10 @@ export class Reclaimer {
   }
 
   async #freePacks(): Promise<void> {
-    const { cluster, packs } = this.#deps
+    const { cluster, packs, dirs } = this.#deps
     await cluster.readBarrier.linearize()
     // A damaged row may be the one that refers to a pack.
     if (cluster.store.scrubber.damage.length === 0) await packs.collectReleased()
+    await dirs.commitDeletions()
   }
 }

@@ -277,6 +277,7 @@ export class SpaceGuard implements Disposable {
     await pollUntil(systemClock, () => !gates.some(gate => gate.hasWriters), exitWait)
     const space = this.#space()
     if (mustRelease(space)) await truncate(ballastPathOf(this.#dataDir), wantedBallastBytes(space))
+    await this.#dirs.commitDeletions().catch(ignoreOperational)
     this.#allocateDueMs = 0
     // The app that has filled the disk must not start again.
     for (const home of homes) await this.measureNow(home)

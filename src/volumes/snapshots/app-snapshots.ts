@@ -35,7 +35,7 @@ export class AppSnapshots {
   readonly #deps: VolumeDeps
   readonly #view: VolumeView
   readonly #homes: ReadonlyMap<string, Home>
-  /** The periodic snapshots that this node is coordinating, by app. */
+  /** The periodic snapshots that this node is coordinating, by app and schedule. */
   readonly #rounds = new Map<string, Promise<void>>()
 
   constructor(deps: VolumeDeps, view: VolumeView, homes: ReadonlyMap<string, Home>) {
@@ -45,7 +45,9 @@ export class AppSnapshots {
     deps.cluster.handlers.register({
       calls: {
         ...stepMethod.serve(request => this.#takeHere(request)),
-        ...periodicMethod.serve(({ app }) => this.#joinRound(app, this.#reachableVolumesOf(app))),
+        ...periodicMethod.serve(({ app, schedule }) =>
+          this.#joinRound(app, this.#reachableVolumesOf(app), schedule),
+        ),
       },
     })
   }
@@ -61,24 +63,26 @@ export class AppSnapshots {
   }
 
   /** All homes ask the one with the lowest id, so that volumes that are due share one round. */
-  async takePeriodic(app: string): Promise<void> {
+  async takePeriodic(app: string, schedule?: string): Promise<void> {
     const { nodeId, peers } = this.#deps.cluster
     const volumes = this.#reachableVolumesOf(app)
     const coordinator = Math.min(nodeId, ...volumes.map(({ home }) => home))
-    if (coordinator === nodeId) return this.#joinRound(app, volumes)
+    if (coordinator === nodeId) return this.#joinRound(app, volumes, schedule)
     try {
-      await periodicMethod.call(peers, coordinator, { app })
+      await periodicMethod.call(peers, coordinator, { app, schedule })
     } catch (error) {
       // The volumes of this node need their snapshots even if that node is lost or too old.
       ignoreOperational(error)
       const own = volumes.filter(({ home }) => home === nodeId)
-      await this.#joinRound(app, own)
+      await this.#joinRound(app, own, schedule)
     }
   }
 
   /** Each home reports its own failures in `fnd status`, so the outcomes are not needed. */
-  #joinRound(app: string, volumes: readonly Volume[]): Promise<void> {
-    return joinOrRun(this.#rounds, app, async () => void (await this.take(volumes, periodic)))
+  #joinRound(app: string, volumes: readonly Volume[], schedule?: string): Promise<void> {
+    const take = async (): Promise<void> =>
+      void (await this.take(volumes, { ...periodic, schedule }))
+    return joinOrRun(this.#rounds, [app, schedule].join(' '), take)
   }
 
   #reachableVolumesOf(app: string): Volume[] {
@@ -115,7 +119,7 @@ export class AppSnapshots {
     const { clock } = this.#deps.cluster
     const { isPeriodic, waitMs } = request
     const names = request.names.filter(
-      name => !isPeriodic || this.#homes.get(name)?.joinsPeriodicSnapshot,
+      name => !isPeriodic || this.#homes.get(name)?.joinsPeriodicSnapshot(request.schedule),
     )
     const isOpen = (name: string): boolean =>
       (this.#homes.get(name)?.volume?.phase ?? 'arriving') !== 'arriving'

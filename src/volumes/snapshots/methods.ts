@@ -19,6 +19,8 @@ const isStepRequest = is.object({
   reason: isReason,
   /** A volume may stay out of a periodic snapshot, and then has no outcome. */
   isPeriodic: is.boolean,
+  /** The `snapshot_every` of the volume that is due. Volumes with another one stay out. */
+  schedule: is.optional(is.text),
   /** How long each node may take. A snapshot that needs longer goes on, but counts as failed. */
   waitMs: is.count,
 })
@@ -37,7 +39,7 @@ export const stepMethod = new PeerMethod('volume.snapshot-together', {
 })
 
 export const periodicMethod = new PeerMethod('volume.snapshot-app', {
-  request: inHead(is.object({ app: is.text })),
+  request: inHead(is.object({ app: is.text, schedule: is.optional(is.text) })),
   response: nothing(),
   timeoutMs: 60_000,
 })

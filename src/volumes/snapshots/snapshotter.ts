@@ -2,6 +2,11 @@
 
 import { ignoreOperational } from '../../base/errors.ts'
 import {
+  intervalMsOf,
+  type SnapshotTimes,
+  waitAfterMs,
+} from '../../model/schedules/snapshot-times.ts'
+import {
   nextSnapshotNumber,
   routine,
   type SnapshotReason,
@@ -13,8 +18,16 @@ import { isIdle } from '../decide.ts'
 import type { VolumeDeps } from '../deps.ts'
 import type { VolumeGate } from '../gate.ts'
 import { snapshotsToDrop } from '../retention.ts'
+import { totalBytes } from '../texts.ts'
 import type { VolumeView } from '../view.ts'
 import type { SnapshotGroup } from './group.ts'
+import {
+  atRiskMsMax,
+  defaultIntervalMs,
+  deservesWarning,
+  graceMsOf,
+  restAfterMs,
+} from './timing.ts'
 
 interface SnapshotterDeps extends VolumeDeps {
   readonly view: VolumeView
@@ -28,13 +41,16 @@ export interface SnapshotOptions {
   readonly group?: SnapshotGroup | undefined
 }
 
-const snapshotEveryMs = 60_000
+interface LongPause {
+  readonly pauseMs: number
+  /** For how long a write can be without a recorded snapshot. */
+  readonly windowMs: number
+}
+
 /** Somebody waits for a manual snapshot, so it seldom takes on the work of compacting. */
 const manualCompactionEveryMs = 3_600_000
 /** The wait for a new volume's first snapshot, and after one has failed. */
 const snapshotSoonMs = 10_000
-/** Keeps the pauses under 1 % of the time. */
-const restPerPause = 120
 /** After a pause up to this length, a volume gives up its rest to stay in step with its app. */
 const joinedPauseMsMax = 2000
 /** Fewer files are checked in about 10 ms, which watching them would hardly shorten. */
@@ -45,10 +61,19 @@ export class Snapshotter {
   /** Why the last snapshot failed. */
   failure: string | undefined
   readonly #deps: SnapshotterDeps
-  #dueMs: number
+  readonly #name: string
+  /** The wait for the next periodic snapshot counts from then. Undefined if one is due anyway. */
+  #waitingSinceMs: number | undefined
+  /** Finding the next time of a cron expression is too slow for every tick. */
+  #planned = { key: '', dueMs: 0 }
+  #earliestMs: number
   /** Until then, a long pause keeps periodic snapshots from being taken. */
   #restUntilMs = -Infinity
   #lastPauseMs = 0
+  /** From the instant of the last successful snapshot until its record. */
+  #lastDelayMs = 0
+  #lastRestMs = 0
+  #lastDurationMs = 0
   /** The last time at which a snapshot was known to hold all writes. */
   #savedMs: number
   #compactedMs: number
@@ -56,17 +81,40 @@ export class Snapshotter {
   /** When the last successful snapshot began. */
   #readMs = -Infinity
 
-  constructor(deps: SnapshotterDeps, last: VolumeSnapshot | undefined) {
+  constructor(deps: SnapshotterDeps, { name, last }: Volume) {
+    this.#name = name
     this.#deps = deps
     this.#savedMs = this.#now()
     this.#compactedMs = this.#now()
     // The writes from before a restart of fnd may have been waiting for a snapshot already.
-    const ageMs = Math.max(0, deps.cluster.clock.nowMs() - (last?.atMs ?? -Infinity))
-    this.#dueMs = this.#now() + Math.max(snapshotSoonMs, snapshotEveryMs - ageMs)
+    this.#waitingSinceMs = last && this.#now() - Math.max(0, deps.cluster.clock.nowMs() - last.atMs)
+    this.#earliestMs = this.#now() + snapshotSoonMs
+  }
+
+  /** Equal for volumes with the same `snapshot_every`, and undefined without one. */
+  get schedule(): string | undefined {
+    return this.#times?.join(';')
   }
 
   get isDue(): boolean {
-    return this.#deps.gate.wasUsed && this.#now() >= this.#dueMs
+    return this.#deps.gate.wasUsed && this.#now() >= Math.max(this.#earliestMs, this.#dueMs())
+  }
+
+  get isOverdue(): boolean {
+    if (this.atRiskMs <= atRiskMsMax) return false
+    if (this.#times === undefined) return true
+    const dueMs = Math.max(this.#savedMs, this.#dueMs())
+    return this.#now() > dueMs + graceMsOf(dueMs - this.#savedMs)
+  }
+
+  /** Set if the last pause deserves a warning. */
+  get longPause(): LongPause | undefined {
+    const [pauseMs, times] = [this.#lastPauseMs, this.#times]
+    if (!deservesWarning(pauseMs)) return undefined
+    const chosenMs = times && intervalMsOf(times, this.#deps.cluster.clock.nowMs())
+    if (!deservesWarning(pauseMs, chosenMs)) return undefined
+    const waitMs = chosenMs ?? Math.max(defaultIntervalMs, this.#lastRestMs)
+    return { pauseMs, windowMs: this.#lastDelayMs + waitMs + this.#lastDurationMs }
   }
 
   get mayHaveUnsavedWrites(): boolean {
@@ -78,20 +126,28 @@ export class Snapshotter {
   }
 
   get restMs(): number {
-    return Math.max(0, this.#restUntilMs - this.#now())
+    return this.#times ? 0 : Math.max(0, this.#restUntilMs - this.#now())
   }
 
-  get mustRest(): boolean {
-    return this.restMs > 0 && this.#lastPauseMs > joinedPauseMsMax
+  /** Whether to take part when a volume of the app is due that has this schedule. */
+  joins(schedule: string | undefined): boolean {
+    if (this.#times) return schedule === this.schedule
+    return (
+      this.#lastRestMs <= defaultIntervalMs ||
+      this.restMs === 0 ||
+      this.#lastPauseMs <= joinedPauseMsMax
+    )
   }
 
   markSaved(): void {
     this.#savedMs = this.#now()
+    // A nightly snapshot that had nothing to save is not made up for when the app starts at noon.
+    if (this.#times && this.#waitingSinceMs !== undefined) this.#waitingSinceMs = this.#savedMs
   }
 
   /** Each snapshot puts off the next periodic one, so frequent ones must compact in its place. */
   shouldCompact(reason: SnapshotReason): boolean {
-    const everyMs = reason === routine ? snapshotEveryMs : manualCompactionEveryMs
+    const everyMs = reason === routine ? defaultIntervalMs : manualCompactionEveryMs
     return this.#now() - this.#compactedMs >= everyMs
   }
 
@@ -104,9 +160,9 @@ export class Snapshotter {
     // No file has changed since all writes were saved, so they still are.
     if (this.#readMs > -Infinity && this.#now() - changedAgoMs < this.#savedMs)
       this.#savedMs = checkedMs
-    if (this.restMs > 0) this.#dueMs = this.#now() + Math.min(this.restMs, snapshotEveryMs)
+    if (this.restMs > 0) this.#earliestMs = this.#now() + Math.min(this.restMs, defaultIntervalMs)
     else if (!this.failure && isIdle(changedAgoMs, this.#now() - this.#readMs))
-      this.#dueMs = this.#now() + snapshotEveryMs
+      this.#waitingSinceMs = this.#now()
   }
 
   async take(reason: SnapshotReason, options: SnapshotOptions): Promise<VolumeSnapshot> {
@@ -118,6 +174,7 @@ export class Snapshotter {
     const beganMs = this.#now()
     let instantMs = beganMs
     let othersMs = 0
+    let bytes = totalBytes(volume.last?.sizes)
     const frozen = (task: () => Promise<void>): Promise<void> =>
       gate.withoutStarts(async () => {
         await group?.untilAllLocked(name)
@@ -142,7 +199,7 @@ export class Snapshotter {
       const { limitBytes } = users.settingsOf(name)
       await users.settleStrays?.(name, gate)
       // Watching slows the scan, and without a writer there is no pause to shorten.
-      const watching = gate.hasWriters ? { watchedFilesMin } : {}
+      const watching = gate.hasWriters ? { watchedFilesMin, hasWriters: true } : {}
       const request = { needsPause, frozen, limitBytes, compacts, ...watching }
       const captured = await disk.capture(volume, request)
       await group?.untilClientsRecorded(name)
@@ -151,6 +208,9 @@ export class Snapshotter {
       this.#readMs = beganMs
       if (compacts) this.#compactedMs = beganMs
       this.#savedMs = instantMs
+      this.#lastDelayMs = this.#now() - instantMs
+      this.#lastDurationMs = this.#now() - beganMs
+      bytes = totalBytes(snapshot.sizes)
       return snapshot
     } catch (error) {
       gate.wasUsed = true
@@ -158,11 +218,33 @@ export class Snapshotter {
       throw error
     } finally {
       this.#isCapturing = false
-      this.#dueMs = this.#now() + (this.failure ? snapshotSoonMs : snapshotEveryMs)
       // A volume that rested for another's slow freeze would fall behind the rest of its app.
-      this.#lastPauseMs = Math.max(0, timing.pauseMs - othersMs)
-      this.#restUntilMs = this.#now() + restPerPause * this.#lastPauseMs
+      this.#planNext(Math.max(0, timing.pauseMs - othersMs), bytes)
     }
+  }
+
+  #planNext(pauseMs: number, bytes: number): void {
+    this.#waitingSinceMs = this.failure ? undefined : this.#now()
+    this.#earliestMs = this.#now() + (this.failure ? snapshotSoonMs : 0)
+    this.#lastRestMs = restAfterMs([this.#lastPauseMs, pauseMs], bytes)
+    this.#restUntilMs = this.#now() + this.#lastRestMs
+    this.#lastPauseMs = pauseMs
+  }
+
+  get #times(): readonly SnapshotTimes[] | undefined {
+    return this.#deps.users.snapshotTimesOf?.(this.#name)
+  }
+
+  #dueMs(): number {
+    const [sinceMs, times] = [this.#waitingSinceMs, this.#times]
+    if (sinceMs === undefined) return -Infinity
+    if (times === undefined) return sinceMs + defaultIntervalMs
+    const offsetMs = this.#deps.cluster.clock.nowMs() - this.#now()
+    // The key changes with the setting, and when the machine's clock is set.
+    const key = [sinceMs, this.schedule, Math.round(offsetMs / 1000)].join()
+    if (key !== this.#planned.key)
+      this.#planned = { key, dueMs: sinceMs + waitAfterMs(times, sinceMs + offsetMs) }
+    return this.#planned.dueMs
   }
 
   async #record(

@@ -97,7 +97,7 @@ export async function syncProjectFiles(
   const files = { treesDir: store.bundles.trees.layout.dir, hash, path }
   const members = membersOf(spec.volume?.name ?? '', [...store.routes.all()])
   const image = await docker.images.ensure(spec)
-  await using scratch = dirs.scratch()
+  await using scratch = dirs.scratch(context.dir)
   const place = placeOf({ ...context, scratch: scratch.dir }, mount)
   // The key changes with a deploy, a rollback and `fnd restart`, but not with a crash or a move.
   const version = [spec.lastingKey, image.id].join()

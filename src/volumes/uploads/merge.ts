@@ -108,7 +108,8 @@ class Merge {
       // The next sync then finds out whether the project has changed the same file.
       if (isChanged) this.#state.setBase(path, uploaded, subpath)
     } else if (isChanged && (present === foreign || !isSame(present, read()))) {
-      if (this.#volume.statsOf(path)?.ino !== stats.ino) this.#collisions.add(path)
+      const { dev, ino } = this.#volume.statsOf(path) ?? {}
+      if (dev !== stats.dev || ino !== stats.ino) this.#collisions.add(path)
     }
   }
 

@@ -106,7 +106,7 @@ export class UploadTakeover {
         if (path === undefined) continue
         const bundle = await cluster.replicator.ensure(set.hash).catch(ignoreOperational)
         const treesDir = cluster.store.bundles.trees.layout.dir
-        await using scratch = dirs.scratch()
+        await using scratch = dirs.scratch(dir)
         await using _ = await freezeWritersOf(gate, mount)
         gate.wasUsed = true
         await dirs.run('mergeUpload', {

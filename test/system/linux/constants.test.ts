@@ -27,6 +27,8 @@ test('the constants have the values of the headers', () => {
     ...['inotify', 'ioctl', 'mount', 'prctl', 'resource', 'stat', 'wait'].map(one => `sys/${one}`),
     ...['audit', 'capability', 'close_range', 'filter', 'if_ether'].map(one => `linux/${one}`),
     ...['fanotify', 'magic', 'memfd', 'rtnetlink', 'sched', 'seccomp'].map(one => `linux/${one}`),
+    'linux/btrfs_tree',
+    'linux/fs',
     'asm/unistd',
     'stdio',
   ]

@@ -62,6 +62,8 @@ export interface MachineOptions {
   readonly memoryMb?: number
   /** Keeps the daemon's files outside the overlay, where it would copy each container's image. */
   readonly hasDockerDisk?: boolean
+  /** A directory of the host that becomes /var/lib/fnd. */
+  readonly dataDir?: string
 }
 
 export class Machine extends RootShell implements AsyncDisposable {
@@ -97,7 +99,7 @@ export class Machine extends RootShell implements AsyncDisposable {
   }
 
   #powerOn(): Bun.Subprocess {
-    const { memoryMb, hasDockerDisk } = this.#options
+    const { memoryMb, hasDockerDisk, dataDir } = this.#options
     if (memoryMb !== undefined) limitMemory(this.#cgroups, memoryMb)
     const binds = ['docker', 'containerd', 'containers'].map(
       dir => `--bind=${this.#dir}/${dir}:/var/lib/${dir}`,
@@ -110,7 +112,9 @@ export class Machine extends RootShell implements AsyncDisposable {
         BASE: this.#base,
         NAME: this.#name,
         CGROUPS: this.#cgroups.join(' '),
-        MORE: hasDockerDisk ? binds.join(' ') : '',
+        MORE: [...(hasDockerDisk ? binds : []), dataDir && `--bind=${dataDir}:/var/lib/fnd`].join(
+          ' ',
+        ),
       },
       stdio: ['ignore', log, log],
     })

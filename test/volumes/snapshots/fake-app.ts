@@ -20,6 +20,7 @@ export async function pass(seconds: number): Promise<void> {
 }
 
 interface Behaviour {
+  bytes?: number
   copyMs?: number
   freezeMs?: number
   readMs?: number
@@ -32,6 +33,7 @@ export class FakeApp implements Disposable {
   /** Lines such as `freeze db`, `read db`, `thaw db` and `record db`. */
   readonly events: string[] = []
   readonly disks: Record<string, Behaviour> = {}
+  readonly times: Record<string, (number | string)[]> = {}
   readonly calls: PeerHandlers['calls'][] = [{}, {}]
   readonly nodes: readonly [VolumeReconciler, VolumeReconciler]
   readonly #listeners: (() => void)[] = []
@@ -122,6 +124,7 @@ export class FakeApp implements Disposable {
       versionsOf: () => new Map(),
       serversIn: () => new Map(Object.entries({ 'shop/db': [], 'shop/app': ['shop/db'] })),
       settingsOf: () => ({ limitBytes: 1, failsOver: false }),
+      snapshotTimesOf: (name: string) => this.times[name],
       evict: nothing,
       prepare: nothing,
     }
@@ -129,11 +132,11 @@ export class FakeApp implements Disposable {
   }
 
   async #capture({ id }: Volume, { needsPause, frozen }: CaptureOptions): Promise<object> {
-    const { copyMs = 1, readMs = 1, isUnchanged, fails } = this.disks[id] ?? {}
+    const { bytes = 2 ** 33, copyMs = 1, readMs = 1, isUnchanged, fails } = this.disks[id] ?? {}
     await sleep(clock, copyMs)
     if (fails) throw new FndError('disk-full')
     if (await needsPause(!isUnchanged))
       await frozen(() => sleep(clock, readMs).then(() => void this.events.push(`read ${id}`)))
-    return { root: crypto.randomUUID(), packs: {}, sizes: {}, copiedBytes: 0 }
+    return { root: crypto.randomUUID(), packs: {}, sizes: { data: bytes }, copiedBytes: 0 }
   }
 }

@@ -71,18 +71,18 @@ test('a volume that fails neither holds up the other, nor pauses it for each att
   expect(app.seen('freeze')).toEqual(['app'])
 })
 
-test('a volume with a long pause rests while the other goes on', async () => {
+test('a volume with long pauses rests while the other goes on', async () => {
   using app = await FakeApp.start({ app: 1, db: 1 })
   app.disks.db = { readMs: 5000 }
-  await pass(160)
-  expect(app.seen('read')).toEqual(['app', 'db', 'app', 'app'])
+  await pass(230)
+  expect(app.seen('read')).toEqual(['app', 'db', 'app', 'db', 'app', 'app'])
 })
 
 test('a volume does not rest for the slow freeze of another', async () => {
   using app = await FakeApp.start({ app: 1, db: 1 })
   app.disks.db = { freezeMs: 4000 }
-  await pass(160)
-  expect(app.seen('record')).toEqual(['app', 'db', 'app', 'app'])
+  await pass(230)
+  expect(app.seen('record')).toEqual(['app', 'db', 'app', 'db', 'app', 'app'])
 })
 
 test('two groups that overlap do not wait for each other', async () => {

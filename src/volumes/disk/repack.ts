@@ -1,0 +1,44 @@
+/**
+ * Removes obsolete chunks from the packs of a snapshot before they are stored. Each pass copies
+ * what has changed since the one before, so during an import many chunks are copied several times.
+ */
+
+import { assert } from '../../base/errors.ts'
+import type { Catalog } from './catalog.ts'
+import { decodeExtents, extentsOf } from './format.ts'
+import type { PackWriter } from './pack-writer.ts'
+
+/** Less than a sixteenth of a full pack is not worth writing the rest again. */
+const obsoleteBytesMin = 2 * 2 ** 20
+
+type Use = [pack: number, path: string, part: number, bytes: number]
+
+const usesSql = `SELECT value ->> 1, parts.path, number, sum(value ->> 3)
+  FROM parts, json_each(extents) WHERE value ->> 1 IN (SELECT value FROM json_each(?))
+  GROUP BY 1, 2, 3`
+
+/** Call it before the index is stored. The parts in new packs are marked as changed already. */
+export function dropObsoleteChunks(catalog: Catalog, writer: PackWriter): void {
+  if (writer.bytes < obsoleteBytesMin) return
+  const drafts = writer.draftSizes()
+  const rows = catalog.rows<Use>(usesSql, JSON.stringify([...drafts.keys()]))
+  const usesByPack = Map.groupBy(rows, ([pack]) => pack)
+  const wasteful = Array.from(drafts, ([id, bytes]) => {
+    const uses = usesByPack.get(id) ?? []
+    return { id, bytes, uses, usedBytes: uses.reduce((sum, use) => sum + use[3], 0) }
+  }).filter(({ bytes, usedBytes }) => bytes - usedBytes >= obsoleteBytesMin)
+  // No chunk may move into a pack that is about to be deleted.
+  if (wasteful.length > 0) writer.endPack()
+  for (const { id, uses, usedBytes } of wasteful) {
+    if (usedBytes > 0 && !writer.hasRoomFor(usedBytes)) continue
+    for (const use of uses) moveChunks(catalog, writer, use)
+    writer.deleteDraft(id)
+  }
+}
+
+function moveChunks(catalog: Catalog, writer: PackWriter, [pack, path, number]: Use): void {
+  const part = catalog.part(path, number)
+  assert(part !== undefined, 'a part that uses a pack exists')
+  const chunks = writer.copyFromDraft(pack, decodeExtents(part.extents))
+  catalog.putPart(path, number, { ...part, extents: JSON.stringify(extentsOf(chunks)) })
+}
