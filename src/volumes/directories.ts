@@ -200,8 +200,8 @@ export class Directories implements Disposable {
   }
 
   /**
-   * The directory is gone at once, and its space is freed in the background. For a part of a volume,
-   * pass the `epochDir` that contains it.
+   * The directory is gone at once, and its space is freed in the background. For a part of a
+   * volume, pass the `epochDir` that contains it.
    */
   discard(dir: string, epochDir?: string): void {
     void this.discardAndWait(dir, epochDir)

@@ -41,7 +41,7 @@ export interface HomeDeps extends VolumeDeps {
   readonly arrivals: Arrivals
   /** Limits the periodic snapshots that a node takes at a time. */
   readonly lanes: Lanes
-  /** Takes the periodic snapshots of those volumes of the app that join a round of this schedule. */
+  /** Takes the periodic snapshots of the app's volumes that join a round of this schedule. */
   readonly snapshotApp: (app: string, schedule: string | undefined) => Promise<void>
   /** Asks for `advance` to be called regularly, until `isSettled`. */
   readonly onUnsettled: () => void

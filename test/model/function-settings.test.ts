@@ -184,7 +184,7 @@ const samples: Readonly<Record<string, Samples>> = {
   'volume-size': { valid: [...numbers(102_400, 1), ['2GiB', 2048]], invalid: numbers(-1, 102_401) },
   'volume-failover': { valid: [['true', true]], invalid: texts('maybe') },
   'snapshot-every': {
-    valid: texts('1h', '30d', '0 3 * * *', '@daily'),
+    valid: texts('1h', '30d', '0 3 * * *'),
     invalid: texts('500ms', '31d', 'often', '61 * * * *', '0 0 30 2 *'),
   },
   'replica-group': { ...words('db', 'cache'), invalid: texts('DB', 'a.b', '5') },

@@ -2,7 +2,12 @@
 
 import { ptr } from 'bun:ffi'
 import { closeSync, openSync, readFileSync, type StatsFs, statfsSync } from 'node:fs'
-import { BTRFS_IOC_FS_INFO, BTRFS_SUPER_MAGIC, FS_IOC_SETFLAGS, FS_NOCOW_FL } from '../../linux/constants.ts'
+import {
+  BTRFS_IOC_FS_INFO,
+  BTRFS_SUPER_MAGIC,
+  FS_IOC_SETFLAGS,
+  FS_NOCOW_FL,
+} from '../../linux/constants.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { fileSyscall } from '../../linux/libc.ts'
 

@@ -26,7 +26,7 @@ export function isSubvolume(path: string): boolean {
   return stats?.ino === BTRFS_FIRST_FREE_OBJECTID && isOnBtrfs(path)
 }
 
-/** Creates a plain directory where a subvolume is impossible, which `findObstacle` later reports. */
+/** Creates a plain directory where a subvolume is impossible, which `findObstacle` reports. */
 export function makeSubvolume(path: string): void {
   if (isOnBtrfs(dirname(path))) control(BTRFS_IOC_SUBVOL_CREATE, path)
   mkdirSync(path, { recursive: true })

@@ -1,7 +1,8 @@
 /**
  * Takes a snapshot in three steps, of which only the second needs the app to stand still. The first
  * always scans all files. In a large volume it also starts to watch them, so that the second visits
- * only those that have changed or are open. On Btrfs, `expectCopy` and `readCopy` replace those two.
+ * only those that have changed or are open. On Btrfs, `expectCopy` and `readCopy` replace the
+ * first two steps.
  */
 
 import { existsSync, utimesSync } from 'node:fs'

@@ -19,6 +19,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { assert, FndError, ignoreCodes } from '../../base/errors.ts'
+import { isOnBtrfs } from '../../store/disk/btrfs.ts'
 import { Catalog } from './catalog.ts'
 import {
   type Attributes,
@@ -215,8 +216,10 @@ class Checkout {
     this.#unflushedBytes += bytes
     if (this.#unflushedBytes < unflushedBytesMax) return
     this.#unflushedBytes = 0
-    requireSpace(this.#request.dir, 0)
-    if (this.#request.isDurable) syncFileSystem(this.#request.dir)
+    const { dir, isDurable, consumes } = this.#request
+    // Btrfs frees the space of the consumed packs only with a flush.
+    if (isDurable || (consumes && isOnBtrfs(dir))) syncFileSystem(dir)
+    requireSpace(dir, 0)
   }
 }
 

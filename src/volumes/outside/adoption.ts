@@ -126,7 +126,8 @@ export class Adoption implements Disposable {
     await using scratch = dirs.scratch(dirs.dirOf(volume))
     const draft = join(scratch.dir, 'adopted')
     if ('dir' in set) {
-      // Nothing can be renamed into a subvolume.
+      // Nothing can be renamed into a subvolume. A crash before the removal of the set leaves a
+      // second copy, which is then saved beside the first.
       const from = isSubvolume(dirs.dirOf(volume)) ? draft : set.dir
       if (from === draft) await dirs.run('copyHeldDir', { root: set.dir, names: [] }, draft, [])
       await this.#openToContainer(volume, from)

@@ -80,9 +80,12 @@ export class AppSnapshots {
 
   /** Each home reports its own failures in `fnd status`, so the outcomes are not needed. */
   #joinRound(app: string, volumes: readonly Volume[], schedule?: string): Promise<void> {
-    const take = async (): Promise<void> =>
-      void (await this.take(volumes, { ...periodic, schedule }))
-    return joinOrRun(this.#rounds, [app, schedule].join(' '), take)
+    // A volume that is busy with one round would be left out of another, so they take turns.
+    const earlier = [...this.#rounds].filter(([key]) => key.startsWith(`${app}/`))
+    return joinOrRun(this.#rounds, `${app}/${schedule ?? ''}`, async () => {
+      await Promise.allSettled(earlier.map(([, round]) => round))
+      await this.take(volumes, { ...periodic, schedule })
+    })
   }
 
   #reachableVolumesOf(app: string): Volume[] {

@@ -13,7 +13,8 @@ import { Barrier } from '../locks/barrier.ts'
 
 /** The limits get shorter as more is held up: first restarts, then starts, and then requests. */
 const waitsMs = { copied: 30_000, locked: 10_000, frozen: 5000 }
-const recordingWaitMs = 10_000
+/** On Btrfs, a volume copies after its pause, so it gets the time for that here. */
+const recordingWaitMs = waitsMs.copied + 10_000
 
 type Stage = keyof typeof waitsMs
 

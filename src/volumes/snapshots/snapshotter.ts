@@ -7,6 +7,7 @@ import {
   waitAfterMs,
 } from '../../model/schedules/snapshot-times.ts'
 import {
+  appOfVolume,
   nextSnapshotNumber,
   routine,
   type SnapshotReason,
@@ -132,6 +133,8 @@ export class Snapshotter {
   /** Whether to take part when a volume of the app is due that has this schedule. */
   joins(schedule: string | undefined): boolean {
     if (this.#times) return schedule === this.schedule
+    // Frequent snapshots of uploads must not keep their database frozen.
+    if (schedule !== undefined && !this.#hasServerWith(schedule)) return this.restMs === 0
     return (
       this.#lastRestMs <= defaultIntervalMs ||
       this.restMs === 0 ||
@@ -229,6 +232,12 @@ export class Snapshotter {
     this.#lastRestMs = restAfterMs([this.#lastPauseMs, pauseMs], bytes)
     this.#restUntilMs = this.#now() + this.#lastRestMs
     this.#lastPauseMs = pauseMs
+  }
+
+  #hasServerWith(schedule: string): boolean {
+    const { users } = this.#deps
+    const servers = users.serversIn?.(appOfVolume(this.#name)).get(this.#name) ?? []
+    return servers.some(server => users.snapshotTimesOf?.(server)?.join(';') === schedule)
   }
 
   get #times(): readonly SnapshotTimes[] | undefined {

@@ -18,7 +18,8 @@ export function pauseWarnings({ longPause, first }: Home, context: PauseContext)
   if (longPause === undefined) return []
   const { pauseMs, windowMs } = longPause
   const message =
-    `the last snapshot of the volume ${first.name} froze its app for ${(pauseMs / 1000).toFixed(1)} s; ` +
+    `the last snapshot of the volume ${first.name} froze its app ` +
+    `for ${(pauseMs / 1000).toFixed(1)} s; ` +
     `with its disk, the writes of up to ${ageText(windowMs)} would be lost`
   const hint =
     `${diskAdvice(context)}, run the database as a replica group, or risk more writes for ` +

@@ -72,7 +72,11 @@ services:
     image: mariadb:11.8
     volumes: ['rows:/var/lib/mysql']
     command: mariadbd --innodb-log-file-size=16M
-    environment: { MARIADB_RANDOM_ROOT_PASSWORD: y, MARIADB_DATABASE: shop, MARIADB_USER: u, MARIADB_PASSWORD: p }
+    environment:
+      MARIADB_RANDOM_ROOT_PASSWORD: y
+      MARIADB_DATABASE: shop
+      MARIADB_USER: u
+      MARIADB_PASSWORD: p
 volumes: { rows: {} }`
 
 describe.each(['ext4', 'btrfs'] as const)('on %s', type => {
@@ -100,7 +104,8 @@ describe.each(['ext4', 'btrfs'] as const)('on %s', type => {
     const url = urlOf(await deployPostgres(fnd, user))
     const query: Query = sql => $`psql ${url} -qAt -v ON_ERROR_STOP=1 < ${Buffer.from(sql)}`.text()
     const check = `CREATE EXTENSION amcheck; SELECT * FROM verify_heapam('accounts');
-      SELECT bt_index_parent_check('by_balance', true), bt_index_parent_check('accounts_pkey', true)`
+      SELECT bt_index_parent_check('by_balance', true),
+        bt_index_parent_check('accounts_pkey', true)`
     await checkSnapshots(fnd, query, 'CHECKPOINT', async () =>
       expect(await query(check)).toBe('|\n'),
     )

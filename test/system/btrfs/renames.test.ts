@@ -1,4 +1,4 @@
-/** No file can be renamed into a subvolume, so the tests that bring files into volumes run on one. */
+/** No file can be renamed into a subvolume, so tests that bring files into volumes run on one. */
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { LoopDisk } from './loop-disk.ts'

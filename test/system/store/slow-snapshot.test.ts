@@ -20,7 +20,9 @@ test('fnd status warns of a long pause, and the command of its hint ends that', 
   const [{ id }] = (await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId('shop')}`)).items
   const findPid = async () => (await fnd.describe(id)).instances[0]?.pid
   const findWarning = async (): Promise<Warning | undefined> =>
-    (await fnd.api('GET', '/fnd/v1/status')).cluster.warnings.find((one: Warning) => one.code === 'volume-snapshot-slow')
+    (await fnd.api('GET', '/fnd/v1/status')).cluster.warnings.find(
+      (one: Warning) => one.code === 'volume-snapshot-slow',
+    )
   const pid = await until(findPid)
   const isFrozen = () => readFileSync(`/proc/${pid}/status`, 'utf8').includes('(stopped)')
 

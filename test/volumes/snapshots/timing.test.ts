@@ -20,7 +20,7 @@ test('members of a group default to an hour, and each service of a volume gets i
   expect(timesOf(every('@daily'), every('5m'), every('300'))).toEqual([300_000, '@daily'])
 })
 
-test('a volume with an interval stays out of the rounds of others, and is not overdue', async () => {
+test('a volume with an interval stays out of other rounds, and is not overdue', async () => {
   using app = await FakeApp.start({ app: 1, db: 2 })
   app.times['shop/db'] = [270_000]
   await pass(20)
@@ -45,6 +45,26 @@ test('volumes with the same interval get back in step, and a new one applies at 
   app.times['shop/db'] = [8000]
   await pass(4)
   expect(app.seen('record').slice(5)).toEqual(['db'])
+})
+
+test('a round waits for that of another interval, so that its clients take part', async () => {
+  using app = await FakeApp.start({ app: 1, db: 1 })
+  app.times['shop/db'] = [65_000]
+  await pass(20)
+  void app.homeOf('db').snapshot('manual')
+  await pass(1)
+  app.events.length = 0
+  app.disks.app = { copyMs: 20_000 }
+  await pass(100)
+  expect(app.seen('record')).toEqual(['app', 'app', 'db'])
+})
+
+test('a resting database stays out of the frequent rounds of its client', async () => {
+  using app = await FakeApp.start({ app: 1, db: 1 })
+  app.times['shop/app'] = [5000]
+  app.disks.db = { readMs: 1500 }
+  await pass(100)
+  expect(app.seen('read').filter(one => one === 'db')).toHaveLength(2)
 })
 
 test('a cron expression is followed in UTC', async () => {
