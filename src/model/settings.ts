@@ -27,6 +27,7 @@ import {
 } from './routing/hosts.ts'
 import { methodsSetting } from './routing/methods.ts'
 import { isScheduleKey, scheduleError } from './schedules/schedule.ts'
+import { snapshotTimesError } from './schedules/snapshot-times.ts'
 import { annotationKeyOf, readSettings, type Setting, type SettingValues } from './setting.ts'
 import { formats as formatNames } from './setting-sections/instance.ts'
 import { boolean, type Check } from './setting-types.ts'
@@ -102,6 +103,10 @@ const methodList: Check = value =>
   Array.isArray(value) && value.length > 0 && value.every(one => /^[A-Z]{1,20}$/.test(String(one)))
     ? undefined
     : 'must be a list of methods, as ["GET", "POST"]'
+
+function checkOf(setting: Setting): Check {
+  return setting === volume.snapshotEvery ? snapshotTimesError : setting.type.check
+}
 
 export type ObjectKind = 'app' | 'fn' | 'trigger'
 
@@ -196,7 +201,7 @@ const rules: Readonly<Record<ObjectKind, ReadonlyMap<string, Rule>>> = {
   fn: new Map(
     allSettings
       .filter(setting => !isApiField(setting))
-      .map(setting => [annotationKeyOf(setting), { ...setting, check: setting.type.check }]),
+      .map(setting => [annotationKeyOf(setting), { ...setting, check: checkOf(setting) }]),
   ),
   trigger: new Map(Object.entries(triggerRules)),
 }

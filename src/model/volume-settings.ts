@@ -5,9 +5,9 @@ import type { Rollout } from './deploys/rollout.ts'
 import { functionSettings } from './function-settings.ts'
 import type { PlacedMount } from './named-volumes/layout.ts'
 import type { Annotations, App, Fn } from './objects.ts'
-import type { SnapshotTimes } from './schedules/snapshot-times.ts'
 import { needsEmptyVolume, replicaGroupOf } from './services/replica-groups.ts'
 import { annotationKeyOf, defaultsOf, readSettings } from './setting.ts'
+import type { SnapshotTimes } from './setting-sections/volume.ts'
 
 export const volumesSetting = annotationKeyOf(functionSettings.volume.paths)
 export const namedVolumesSetting = annotationKeyOf(functionSettings.volume.namedMounts)

@@ -8,10 +8,9 @@ import { isOperational } from '../exec/docker/failures.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { VolumeSpec } from '../exec/files/volume.ts'
 import type { ExecParts } from '../exec/parts.ts'
-import type { SnapshotTimes } from '../model/schedules/snapshot-times.ts'
 import { stopGroupsOf } from '../model/services/order.ts'
 import { isStopped } from '../model/services/stopped.ts'
-import { volumeMbMax } from '../model/setting-sections/volume.ts'
+import { type SnapshotTimes, volumeMbMax } from '../model/setting-sections/volume.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import {
   hasVolume,

@@ -1,30 +1,13 @@
-/** The values of `snapshot_every`. Pure. */
+/** The times that `snapshot_every` stands for. */
 
-import { parseDuration } from '../../base/parse/duration.ts'
-import { duration, type SettingType } from '../setting-types.ts'
+import { looksLikeCron, type SnapshotTimes, volume } from '../setting-sections/volume.ts'
 import { nextStart, timesError } from './cron.ts'
 
-/** An interval in milliseconds, or a cron expression. */
-export type SnapshotTimes = number | string
-
 const zone = 'UTC'
-const interval = duration('1s', '30d')
 
-function isCron(value: unknown): value is string {
-  return typeof value === 'string' && /^@|\S\s+\S/.test(value)
-}
-
-export const snapshotTimes: SettingType<string, SnapshotTimes> = {
-  placeholder: 'when',
-  range: `${interval.range}, or a cron expression`,
-  syntax: 'a duration such as 1h, or a cron expression such as "0 3 * * *"',
-  parse: text => (isCron(text) ? text : interval.parse(text)),
-  check(value) {
-    if (isCron(value)) return timesError({ cron: value, zone })
-    const error = interval.check(value)
-    return error && `${error}, or a cron expression`
-  },
-  read: stored => (isCron(stored) ? stored : parseDuration(stored)),
+export function snapshotTimesError(value: unknown): string | undefined {
+  if (looksLikeCron(value)) return timesError({ cron: value, zone })
+  return volume.snapshotEvery.type.check(value)
 }
 
 /** The wait for the next snapshot after one at `atMs`. Each service of a volume can ask for it. */

@@ -2,13 +2,34 @@
 
 import { namedMounts } from '../container-setting-types.ts'
 import { volumeLayout, volumeOptionsMap } from '../named-volumes/layout.ts'
-import { snapshotTimes } from '../schedules/snapshot-times.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
-import { boolean, mebibytes, volumePaths } from '../setting-types.ts'
+import { boolean, duration, mebibytes, type SettingType, volumePaths } from '../setting-types.ts'
 import { replicas } from './replicas.ts'
 import { isNotImageService } from './service.ts'
 
 export const volumeMbMax = 102_400
+
+/** An interval in milliseconds, or a cron expression. */
+export type SnapshotTimes = number | string
+
+const interval = duration('1s', '30d')
+
+export function looksLikeCron(value: unknown): value is string {
+  return typeof value === 'string' && /^@|\S\s+\S/.test(value)
+}
+
+/** The parser of cron expressions is not pure, so the server adds `snapshotTimesError`. */
+const snapshotTimes: SettingType<string, SnapshotTimes> = {
+  placeholder: 'when',
+  range: `${interval.range}, or a cron expression`,
+  syntax: 'a duration such as 1h, or a cron expression such as "0 3 * * *"',
+  parse: text => (looksLikeCron(text) ? text : interval.parse(text)),
+  check(value) {
+    const error = looksLikeCron(value) ? undefined : interval.check(value)
+    return error && `${error}, or a cron expression`
+  },
+  read: stored => (looksLikeCron(stored) ? stored : interval.read(stored)),
+}
 
 export const volume = {
   paths: {

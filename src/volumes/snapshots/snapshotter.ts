@@ -1,11 +1,8 @@
 /** Takes and records the snapshots of one volume on its home, and knows when the next is due. */
 
 import { ignoreOperational } from '../../base/errors.ts'
-import {
-  intervalMsOf,
-  type SnapshotTimes,
-  waitAfterMs,
-} from '../../model/schedules/snapshot-times.ts'
+import { intervalMsOf, waitAfterMs } from '../../model/schedules/snapshot-times.ts'
+import type { SnapshotTimes } from '../../model/setting-sections/volume.ts'
 import {
   appOfVolume,
   nextSnapshotNumber,
