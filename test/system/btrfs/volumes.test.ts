@@ -1,7 +1,7 @@
 /** The life of a volume whose directory is a subvolume, or should be one. */
 import { expect, test } from 'bun:test'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { $ } from 'bun'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary } from '../../e2e/fnd.ts'
@@ -120,6 +120,19 @@ test('the files of a nested subvolume are in the snapshot', async () => {
   await server.checkRestore()
   expect(await server.user.ok('exec shop/web -- cat data/inner/file')).toBe('nested')
   expect(server.fnd.logText()).toContain('it contains another subvolume')
+}, 180_000)
+
+test('files that another node has rescued reach the subvolume', async () => {
+  await using server = new Server()
+  const { fnd } = server
+  const dir = await server.deploy()
+  await fnd.stop()
+  const key = `${basename(dirname(dir))}.${crypto.randomUUID()}`
+  const set = join(fnd.dataDir, 'volumes/rescued', key)
+  await Bun.write(join(set, 'data/file'), 'rescued')
+  await fnd.start()
+  await until(() => !existsSync(set), 'the files are delivered')
+  expect(readFileSync(join(dir, 'files/data.unmerged-1/file'), 'utf8')).toBe('rescued')
 }, 180_000)
 
 test('without root, no Btrfs snapshot is taken that could not be deleted', async () => {
