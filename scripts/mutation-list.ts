@@ -981,8 +981,8 @@ export const mutations: readonly Mutation[] = [
     'a scan of the changes observes nothing',
     ['snapshots'],
     `${disk}/capture.ts`,
-    'this.#newScan(watch).runOn',
-    'this.#newScan(undefined).runOn',
+    'this.#newScan({ watch }).runOn',
+    'this.#newScan({}).runOn',
   ),
   singleEdit(
     '67j',

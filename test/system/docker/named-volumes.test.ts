@@ -1,6 +1,6 @@
 /** Services that share named volumes, on one node. scripts/shared-volume-drill.ts uses three. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { chmodSync, chownSync, readFileSync, renameSync } from 'node:fs'
+import { chmodSync, chownSync, cpSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { beginFill } from '../../../src/volumes/filling.ts'
 import { Workspace } from '../../deploy/workspace.ts'
@@ -136,7 +136,9 @@ test('any service finishes a fill that a crash has interrupted, also in a copy',
   const [found] = await daemon.docker.listContainers({ filters: { volume: ['/half'] } })
   const dir = found?.Mounts.find(one => one.Destination === '/half')?.Source ?? 'not mounted'
   await fnd.stop('SIGKILL')
-  beginFill(join(work.dir, 'draft'), dir)
+  // On Btrfs, the draft must be in the volume's subvolume.
+  cpSync(join(work.dir, 'draft'), `${dir}.draft`, { recursive: true })
+  beginFill(`${dir}.draft`, dir)
   renameSync(join(dir, '.fnd-filling/a'), join(dir, 'a'))
   await fnd.start()
   await stack.runOf('front')
