@@ -15,6 +15,7 @@ const tones: Readonly<Record<WireVolume['state'], Tone>> = {
   full: 'bad',
   unavailable: 'bad',
   unused: 'neutral',
+  parked: 'neutral',
 }
 
 function Size({ of: { bytes: used, bytes_max: max } }: { of: WireVolume }) {
