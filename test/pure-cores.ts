@@ -17,6 +17,8 @@ export const coreFiles = [
   /^src\/exec\/readiness\/(decide|settled|stage)\.ts$/,
   /^src\/rollout\/(decide|workers)\.ts$/,
   /^src\/processes\/(deploy-lock|moves)\/decide\.ts$/,
+  /^src\/(rollout|volumes)\/groups\/decide\.ts$/,
+  /^src\/ports\/primary-choice\.ts$/,
   /^src\/webhook\/decide\.ts$/,
   /^src\/volumes\/(decide|retention)\.ts$/,
   /^src\/queue\/(dispatch|growth|pacing\/(start-rate|service-limit))\.ts$/,
@@ -33,7 +35,7 @@ export const coreHelpers = [
   'src/base/text.ts',
   'src/model/function-settings.ts',
   'src/model/setting.ts',
-  ...['http', 'instance', 'queue', 'service', 'volume'].map(
+  ...['http', 'instance', 'queue', 'replicas', 'service', 'volume'].map(
     name => `src/model/setting-sections/${name}.ts`,
   ),
   'src/model/process-name.ts',
@@ -54,7 +56,9 @@ export const coreHelpers = [
   'src/model/objects.ts',
   'src/model/deploys/record.ts',
   'src/model/routing/patterns.ts',
-  ...['volume', 'named-volumes/layout'].map(name => `src/model/${name}.ts`),
+  ...['volume', 'named-volumes/layout', 'named-volumes/placement'].map(
+    name => `src/model/${name}.ts`,
+  ),
   'src/model/webhook.ts',
   'src/model/images/stored-image.ts',
   'src/store/state/references.ts',

@@ -5,7 +5,9 @@ import type { Rollout } from './deploys/rollout.ts'
 import { functionSettings } from './function-settings.ts'
 import type { PlacedMount } from './named-volumes/layout.ts'
 import type { Annotations, App, Fn } from './objects.ts'
+import { needsEmptyVolume, replicaGroupOf } from './services/replica-groups.ts'
 import { annotationKeyOf, defaultsOf, readSettings } from './setting.ts'
+import type { SnapshotTimes } from './setting-sections/volume.ts'
 
 export const volumesSetting = annotationKeyOf(functionSettings.volume.paths)
 export const namedVolumesSetting = annotationKeyOf(functionSettings.volume.namedMounts)
@@ -31,7 +33,10 @@ type Values = Readonly<Record<string, unknown>>
 
 /** For a function as the server has stored or planned it. */
 export function mountsVolume(annotations: Values | undefined): boolean {
-  return Boolean(annotations?.[volumesSetting] || annotations?.[layoutSetting])
+  return (
+    Boolean(annotations?.[volumesSetting] || annotations?.[layoutSetting]) ||
+    needsEmptyVolume(annotations)
+  )
 }
 
 /** For a function whose named volumes may not have been placed yet. */
@@ -81,8 +86,19 @@ export function sharedSettingsOf(members: readonly StoredFn[]): {
   const all = members.map(({ fn }) => readSettings(functionSettings.volume, fn.annotations))
   return {
     sizeMb: Math.max(0, ...all.map(one => one.sizeMb ?? 0)) || defaults.sizeMb,
-    failsOver: all.some(one => one.failsOver),
+    failsOver:
+      all.some(one => one.failsOver) && !members.some(({ fn }) => replicaGroupOf(fn.annotations)),
   }
+}
+
+/** The other members of a replica group have a member's latest writes. */
+const memberIntervalMs = 3_600_000
+
+/** What the functions of a volume ask for. Undefined if fnd chooses the times of its snapshots. */
+export function snapshotTimesOf(members: readonly StoredFn[]): SnapshotTimes[] | undefined {
+  const given = members.flatMap(({ fn }) => volumeSettings(fn.annotations).snapshotEvery ?? [])
+  if (given.length > 0) return [...new Set(given)].sort()
+  return members.some(({ fn }) => replicaGroupOf(fn.annotations)) ? [memberIntervalMs] : undefined
 }
 
 export function membersOf<T extends StoredFn>(volume: string, routes: readonly T[]): T[] {

@@ -42,6 +42,12 @@ const apps = {
       "The node or a quota has no memory for a function's `--min-instances`. It changes the exit code only with `--strict`.",
     remedy: 'Lower `--memory` or `--min-instances`, or set [quotas](../topics/resources.md).',
   },
+  'primary-unavailable': {
+    meaning:
+      'No member of a [replica group](../topics/replica-groups.md) passes its primary check, or several do. It changes the exit code only with `--strict`.',
+    remedy:
+      "If it outlasts an election, read the members' logs, and compare `primary_check` with their port and path.",
+  },
   'private-port-unavailable': {
     meaning:
       "The node cannot open the address of a [private port](../topics/databases.md), or give an app the names of its services, or an app's containers cannot reach it.",
@@ -108,7 +114,8 @@ const volumes = {
   },
   'volume-unavailable': {
     meaning: "A volume's node does not respond, or has lost the directory.",
-    remedy: 'Bring it back, or [force a move](../topics/recovery.md#losing-a-node).',
+    remedy:
+      'Bring it back, or [force a move](../topics/recovery.md#losing-a-node). A member of a replica group is [replaced](../topics/replica-groups.md#replacing-a-member) instead.',
   },
   'volume-full': {
     meaning:
@@ -129,8 +136,15 @@ const volumes = {
       'Snapshots were deleted in the last day to free space. It changes the exit code only with `--strict`.',
     remedy: 'Enlarge the disk to keep more.',
   },
+  'volume-snapshot-slow': {
+    meaning:
+      "A volume's last snapshot froze its app for over a second. It changes the exit code only with `--strict`.",
+    remedy:
+      'Use [Btrfs, a replica group or `snapshot_every`](../topics/volumes.md#large-databases).',
+  },
   'volume-snapshot-overdue': {
-    meaning: 'Writes to a volume may have waited for a snapshot for more than two minutes.',
+    meaning:
+      'Writes to a volume may have waited for a snapshot for more than two minutes, or well beyond its `snapshot_every`.',
     remedy:
       'Wait for a release command or a large copy, or check the disks and the network. After a [long pause](../topics/volumes.md#snapshots), `fnd volumes snapshot` takes one at once.',
   },
@@ -138,6 +152,15 @@ const volumes = {
     meaning:
       'After a [failover](../topics/volumes.md#automatic-failover), the latest writes may exist only on the node that had the volume before.',
     remedy: 'Rescue them, and run `fnd volumes acknowledge`.',
+  },
+  'replicas-share-node': {
+    meaning:
+      'Members of a [replica group](../topics/replica-groups.md#placement) are on one node. It changes the exit code only with `--strict`.',
+    remedy: 'Add nodes, and repair the members that are down. They then spread by themselves.',
+  },
+  'replica-starting': {
+    meaning: 'A member of a replica group is starting, while others are up.',
+    remedy: 'Wait before you restart or upgrade the next node.',
   },
   'volume-not-moved': {
     meaning: 'A drained node still has a volume.',

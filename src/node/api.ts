@@ -77,6 +77,7 @@ import type { App, Fn } from '../model/objects.ts'
 import type { OffsiteService } from '../offsite/service.ts'
 import type { OneOffs } from '../processes/one-off/open.ts'
 import type { Processes } from '../processes/open.ts'
+import type { ReplicaGroups } from '../rollout/groups/replica-groups.ts'
 import type { RolloutService } from '../rollout/service.ts'
 import { memoryUseOf } from '../status/memory-use.ts'
 import { reportQuotaUse } from '../status/quotas.ts'
@@ -123,6 +124,7 @@ export interface HandlerDeps {
   readonly loadOffsite: () => Promise<OffsiteService>
   readonly oneOffs: OneOffs
   readonly rollouts: RolloutService
+  readonly groups: ReplicaGroups
   readonly reports: NodeReports
   readonly readyChecks: () => readonly ReadyCheck[]
   /** Undefined without TLS. */
@@ -181,6 +183,8 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       deps.services.local.recordFailedTrial(app, fn, error),
     recentTrials: new RecentTrials<RecentTrial>(),
     rollouts: deps.rollouts,
+    groups: deps.groups,
+    parkMembers: (node: number) => exec.volumes.parkMembers(node),
     runReleases: deps.processes.runReleases,
     releases: deps.processes.releases,
     commandGate: deps.processes.commandGate,

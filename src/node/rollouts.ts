@@ -14,6 +14,8 @@ import { fitsImage } from '../model/images/stored-image.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { RolloutCoordinator } from '../rollout/coordinator.ts'
 import type { NodeReport } from '../rollout/decide.ts'
+import type { ReplicaGroups } from '../rollout/groups/replica-groups.ts'
+import { GroupTurns } from '../rollout/groups/turns.ts'
 import { KeptInstances } from '../rollout/kept.ts'
 import { serveReports } from '../rollout/reports.ts'
 import { trackRootErrors } from '../rollout/root-errors.ts'
@@ -37,6 +39,7 @@ export interface RolloutsDeps {
   readonly exec: ExecNode
   readonly balancing: BalancerNode
   readonly catchUp: NodeCatchUp
+  readonly groups: ReplicaGroups
   /** Not called before `start`. */
   readonly workersOf: StandbyDeps['workersOf']
   readonly commandCallOf: (fnId: string) => string | undefined
@@ -71,6 +74,7 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
       return propose(deps, isUntried ? { ...decision, isUntried } : decision, route)
     },
     nowMs: () => performance.now(),
+    turns: new GroupTurns(deps.groups, () => performance.now()),
   })
   const failed = new Map<string, FnRoute>()
   let isCurrent = false

@@ -9,6 +9,7 @@ import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
 import type { ReleaseRoute, VolumeAccess } from '../exec/parts.ts'
 import type { VolumeHomes } from '../lb/balancer.ts'
+import { groupOfRoute } from '../model/services/replica-groups.ts'
 import { routine, type StoredSnapshot } from '../model/volume.ts'
 import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -69,6 +70,10 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return (await this.#loading)?.operations.list() ?? []
   }
 
+  async parkMembers(node: number): Promise<void> {
+    await (await this.#loading)?.service.placement.parkAll(node)
+  }
+
   homeOf(route: FnRoute): number | undefined {
     if (this.#loading === undefined || !hasVolume(route)) return undefined
     return this.#loaded?.service.view.get(volumeNameOf(route))?.home ?? 0
@@ -90,6 +95,11 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return detail === undefined ? undefined : new FndError('volume-unavailable', { detail })
   }
 
+  /** Whether the function's volume is parked, or its home is lost and no failover is coming. */
+  isStranded(route: FnRoute): boolean {
+    return hasVolume(route) && this.#loaded?.service.isStranded(volumeNameOf(route)) === true
+  }
+
   admits({ volume }: FnSpec): boolean {
     return volume === undefined || this.#loaded?.service.admits(volume) === true
   }
@@ -100,7 +110,10 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
 
   /** Calls wait for a rollout's new instances, so that the old version gets them if those fail. */
   callRefusalOf(volume: VolumeSpec): FndError | undefined {
-    const rollout = this.#members.of(volume.name).find(({ fn }) => fn.name === volume.user)?.rollout
+    const route = this.#members.of(volume.name).find(({ fn }) => fn.name === volume.user)
+    const rollout = route?.rollout
+    // A member's rollout outlasts its start, and the other members must reach it meanwhile.
+    if (route && rollout && groupOfRoute(route)) return this.refusalOf(volume)
     const isReplacing = rollout?.steps[this.#cluster.nodeId] === 'replace'
     return isReplacing && !rollout?.workers?.areSwitched
       ? new FndError('volume-busy')
@@ -175,7 +188,7 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
       const { OperatorCommands } = await import('./operator-commands.ts')
       const { Evacuation } = await import('./evacuation.ts')
       const service = new NodeVolumes(deps, this.#members)
-      const evacuation = new Evacuation(this.#cluster, service.view)
+      const evacuation = new Evacuation(this.#cluster, service.view, service.placement)
       this.#loaded = { service, evacuation, operations: new OperatorCommands(service) }
       return this.#loaded
     })

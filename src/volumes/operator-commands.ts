@@ -37,6 +37,7 @@ import {
 } from './copying/reading.ts'
 import { sourceOf } from './directories.ts'
 import { replaceDirectory } from './disk/system.ts'
+import { checkMayUseSnapshot, checkStaysApart, planReplacement } from './groups/checks.ts'
 import type { Home } from './home.ts'
 import { isIdMarker } from './id-ranges.ts'
 import { Merging } from './merging.ts'
@@ -189,13 +190,23 @@ export class OperatorCommands {
       (await this.#reports.problemOf(name)) ??
       (home === to ? undefined : await this.#whyNoSnapshot(name))
     if (problem === undefined) {
+      await checkStaysApart(this.#service, name, to)
       if (home !== to) await this.#relocate(name, () => ({ do: 'move', to }))
       return true
     }
+    await checkMayUseSnapshot(this.#service, name, problem, one => this.#reports.problemOf(one))
     if (!isForced)
       throw refusal(`${problem}. Repair that, or pass --force to go on from the last snapshot`)
     await this.#takeOver(name, epoch, { to })
     return false
+  }
+
+  /** Gives a member of a replica group an empty directory, and returns its node. */
+  async replaceMember(name: string): Promise<number> {
+    await this.#service.require(name)
+    const to = await planReplacement(this.#service, name, one => this.#reports.problemOf(one))
+    await this.#relocate(name, () => ({ do: 'replace', to }))
+    return to
   }
 
   async restore(name: string, restores: number): Promise<void> {
@@ -238,7 +249,7 @@ export class OperatorCommands {
           for (const mounted of mountedDirsOf(users.members.of(name)))
             narrowTo(dirs.dirOf(home.first), mounted)
           rmSync(stateFileOf(source), { force: true })
-          dirs.discard(source)
+          dirs.discard(source, dirs.dirOf(home.first))
           await this.#service.space.measureNow(home)
         })
       }
@@ -304,7 +315,7 @@ export class OperatorCommands {
         tar,
       )
     const home = await this.#service.homeOf(name)
-    await using scratch = dirs.scratch()
+    await using scratch = dirs.scratch(dirs.dirOf(home.first))
     const owners = keepsOwners ? keptOwnersFor(this.#service, home) : {}
     await this.#unpack(tar, scratch.dir, users.settingsOf(name).limitBytes, owners)
     // A service that is stopped may never have mounted its names.
@@ -342,7 +353,7 @@ export class OperatorCommands {
       return
     }
     const home = await this.#service.homeOf(name)
-    await using scratch = dirs.scratch()
+    await using scratch = dirs.scratch(dirs.dirOf(home.first))
     const draft = join(scratch.dir, 'files')
     mkdirSync(draft)
     // A backup may hold a volume that was above its limit, which can be raised only afterwards.

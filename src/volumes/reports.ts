@@ -17,11 +17,13 @@ import { mountedDirsOf, mountsOf } from '../model/volume-settings.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import { wirePathsOf } from './addressing.ts'
 import { sourceOf } from './directories.ts'
+import { replaceHint, sharingWarnings } from './groups/warnings.ts'
 import type { Home } from './home.ts'
 import type { NodeVolumes } from './node-volumes.ts'
+import { pauseWarnings, snapshotWarnings } from './snapshots/warnings.ts'
 import { liveKeysOf } from './sync/mounts.ts'
 import { readSyncReport } from './sync/state.ts'
-import { ageText, lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
+import { lastSnapshotText, sizeText, totalBytes, wireSnapshotOf } from './texts.ts'
 
 type HomeReport = is.Infer<typeof isHomeReport>
 const isHomeReport = is.object({
@@ -30,6 +32,8 @@ const isHomeReport = is.object({
   sizes: is.optional(is.record(is.count)),
   problem: is.optional(is.text),
   whyFull: is.optional(is.text),
+  /** The volume is parked, and everything that mounted it has exited. */
+  isParked: is.optional(is.boolean),
   /** By directory. */
   syncs: is.optional(is.record(isSyncReport)),
 })
@@ -53,14 +57,18 @@ export class VolumeReports {
     cluster.problems.add(() => [...service.space.warnings(), ...service.reclaimer.warnings()])
     cluster.problems.addForCluster(() =>
       cluster.store.member.lead === cluster.nodeId
-        ? [...this.#leaderWarnings(), ...this.#lossWarnings()]
+        ? [
+            ...this.#leaderWarnings(),
+            ...this.#lossWarnings(),
+            ...sharingWarnings(service.view, service.users.members.routes.values()),
+          ]
         : [],
     )
     for (const series of this.#series()) metrics.add(series)
   }
 
   async list(): Promise<WireVolume[]> {
-    const { view, users, deps } = this.#service
+    const { view, users, deps, placement } = this.#service
     const gathered = await reportMethod.gather(deps.cluster.peers, undefined, gatherTimeoutMs)
     const reports = [...this.#own(), ...joinLists(gathered)]
     return view.all().map(volume => {
@@ -74,6 +82,7 @@ export class VolumeReports {
         ['unavailable', problem !== undefined],
         ['full', report?.whyFull !== undefined],
         ['moving', phase !== 'open' && volume.revision > 0],
+        ['parked', report?.isParked === true],
         ['unused', members.length === 0],
       ] as const
       return {
@@ -81,7 +90,12 @@ export class VolumeReports {
         node: home,
         node_name: view.node(home)?.name ?? '',
         state: states.find(([, applies]) => applies)?.[0] ?? 'ready',
-        problem: problem ?? report?.whyFull ?? view.whyStuck(volume),
+        problem: problem ?? report?.whyFull ?? this.#whyStuck(volume),
+        replica_group: placement.groupOf(name),
+        ...(!isSilent &&
+          (volume.isParked ? !report?.isParked : placement.isWaiting(volume)) && {
+            is_draining: true,
+          }),
         bytes: totalBytes(sizes),
         bytes_max: members.length === 0 ? null : users.settingsOf(name).limitBytes,
         paths: wirePathsOf(
@@ -98,6 +112,20 @@ export class VolumeReports {
         },
       }
     })
+  }
+
+  #whyStuck(volume: Volume): string | undefined {
+    const { view, placement } = this.#service
+    if (volume.isParked) return undefined
+    return placement.isWaiting(volume)
+      ? 'the other members of its replica group must be up first'
+      : view.whyStuck(volume)
+  }
+
+  #unavailableWarning(volume: Volume, reason: string): Warning {
+    const warning = unavailableWarning(volume, reason)
+    const hasOthers = this.#service.placement.apartFrom(volume.name).length > 0
+    return hasOthers ? { ...warning, hint: replaceHint(volume.name) } : warning
   }
 
   /** Why the home cannot hand the volume over. */
@@ -129,7 +157,16 @@ export class VolumeReports {
     return Array.from(reconciler.homes, ([name, home]) => {
       const { sizes, whyFull } = space.usageOf(home)
       const syncs = this.#syncsOf(home.first)
-      return { name, epoch: home.first.epoch, sizes, whyFull, syncs, problem: home.problem }
+      const isParked = home.volume?.isParked && !home.gate.hasWriters
+      return {
+        name,
+        epoch: home.first.epoch,
+        sizes,
+        whyFull,
+        syncs,
+        isParked,
+        problem: home.problem,
+      }
     })
   }
 
@@ -151,7 +188,7 @@ export class VolumeReports {
   }
 
   #ownWarnings(): Warning[] {
-    const { reconciler, space, setAside, users, view } = this.#service
+    const { reconciler, space, setAside, users, view, dirs } = this.#service
     const warnings: Warning[] = setAside.map(({ name, dir }) => ({
       code: 'volume-set-aside',
       message: `${dir} is a former copy of the volume ${name}, set aside with its newer writes`,
@@ -162,13 +199,13 @@ export class VolumeReports {
     for (const [name, home] of reconciler.homes) {
       const { sizes, whyFull, limitBytes } = space.usageOf(home)
       const volume = home.volume ?? home.first
-      if (home.problem) warnings.push(unavailableWarning(volume, home.problem))
+      if (home.problem) warnings.push(this.#unavailableWarning(volume, home.problem))
+      const [member] = users.members.of(name)
+      const service = member ? `${member.app.name}/${member.fn.name}` : name
       if (whyFull !== undefined || totalBytes(sizes) > almostFullShare * limitBytes) {
         const state = whyFull
           ? `is full, and its app is stopped: ${whyFull}`
           : `holds ${sizeText(totalBytes(sizes))}, and its limit is ${sizeText(limitBytes)}`
-        const [member] = users.members.of(name)
-        const service = member ? `${member.app.name}/${member.fn.name}` : name
         const growth =
           totalBytes(sizes) > almostFullShare * limitBytes
             ? `run: fnd fns update ${shellWord(service)} --volume-size <size>`
@@ -180,24 +217,26 @@ export class VolumeReports {
           hint: `delete files with fnd volumes rm ${shellWord(name)} <path>, or ${growth}`,
         })
       }
-      warnings.push(...snapshotWarnings(home, volume))
+      const context = { service, isOnBtrfs: dirs.isOnBtrfs, obstacle: dirs.obstacles.get(name) }
+      warnings.push(...snapshotWarnings(home, volume), ...pauseWarnings(home, context))
     }
     return warnings
   }
 
   #leaderWarnings(): Warning[] {
-    const { view } = this.#service
+    const { view, placement } = this.#service
     return view.all().flatMap(volume => {
       const { name, home } = volume
       const node = view.nodeText(home)
       if (!view.isConnected(home)) {
-        const warning = unavailableWarning(volume, `${node} does not respond`)
-        if (view.all().filter(one => one.home === home).length === 1) return warning
+        const warning = this.#unavailableWarning(volume, `${node} does not respond`)
+        const movable = view.all().filter(one => one.home === home && !placement.groupOf(one.name))
+        if (movable.length === 1 || !movable.includes(volume)) return warning
         const hint = `repair its node, or let all its volumes go on from their snapshots: fnd volumes move-all ${home} <node> --force`
         return { ...warning, hint }
       }
-      if (view.node(home)?.state === 'active') return []
-      const whyStuck = view.whyStuck(volume)
+      if (view.node(home)?.state === 'active' || volume.isParked) return []
+      const whyStuck = this.#whyStuck(volume)
       const reason = whyStuck ? `: ${whyStuck}` : ''
       return {
         code: 'volume-not-moved',
@@ -241,25 +280,6 @@ export class VolumeReports {
       gauge('fnd_volume_snapshot_pause_seconds', home => (home.volume?.last?.pauseMs ?? 0) / 1000),
     ]
   }
-}
-
-function snapshotWarnings(home: Home, volume: Volume): Warning[] {
-  const { name } = volume
-  const age = lastSnapshotText(volume, Date.now())
-  if (home.snapshotFailure !== undefined) {
-    const message = `the volume ${name} cannot be copied, and ${age}: ${home.snapshotFailure}`
-    const hint = 'fnd keeps trying; check the free disk space of all nodes'
-    return [{ code: 'volume-snapshot-failed', message, subject: name, hint }]
-  }
-  if (!home.isSnapshotOverdue || home.problem) return []
-  const atRisk = `the writes of up to ${ageText(home.atRiskMs)} are at risk`
-  const message = `a snapshot of the volume ${name} is overdue, so ${atRisk}; ${age}`
-  const hint =
-    home.restMs > 0
-      ? `the last one froze the app for long, so the next waits ${ageText(home.restMs)} more; ` +
-        `to take one now, run: fnd volumes snapshot ${shellWord(name)}`
-      : 'wait for a slow restart or a large copy to end, or check the disks and network'
-  return [{ code: 'volume-snapshot-overdue', message, subject: name, hint }]
 }
 
 function unavailableWarning(volume: Volume, reason: string): Warning {

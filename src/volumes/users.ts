@@ -1,6 +1,7 @@
 /** The functions that mount volumes, as the reconciler sees them. */
 
 import { assert, FndError } from '../base/errors.ts'
+import type { AllInstances } from '../cluster/instances.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Trials } from '../cluster/trials.ts'
 import { isOperational } from '../exec/docker/failures.ts'
@@ -9,9 +10,14 @@ import type { VolumeSpec } from '../exec/files/volume.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { stopGroupsOf } from '../model/services/order.ts'
 import { isStopped } from '../model/services/stopped.ts'
-import { volumeMbMax } from '../model/setting-sections/volume.ts'
+import { type SnapshotTimes, volumeMbMax } from '../model/setting-sections/volume.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
-import { hasVolume, sharedSettingsOf, volumeNameOf } from '../model/volume-settings.ts'
+import {
+  hasVolume,
+  sharedSettingsOf,
+  snapshotTimesOf,
+  volumeNameOf,
+} from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { VolumeUsers } from './deps.ts'
 import { findMounterOf } from './foreign-mounts.ts'
@@ -22,7 +28,10 @@ import { type VolumeServers, volumeServersOf } from './snapshots/plan.ts'
 export interface UsersDeps {
   readonly cluster: ClusterParts
   readonly exec: ExecParts
-  readonly queries: { nodesFor: Trials['nodesFor'] }
+  readonly queries: {
+    nodesFor: Trials['nodesFor']
+    allInstances(fnId: string): Promise<AllInstances>
+  }
 }
 
 type Settings = ReturnType<VolumeUsers['settingsOf']>
@@ -30,17 +39,21 @@ type Settings = ReturnType<VolumeUsers['settingsOf']>
 export class FunctionUsers implements VolumeUsers {
   readonly #deps: UsersDeps
   readonly #settings = new WeakMap<readonly FnRoute[], Settings>()
+  readonly #times = new WeakMap<readonly FnRoute[], SnapshotTimes[] | undefined>()
   readonly members: VolumeMembers
 
   /** The volumes that were found to be in no container, although no daemon could confirm it. */
   readonly #unmounted = new Set<string>()
   readonly #dirOf: (name: string) => string | undefined
+  readonly #isParked: (name: string) => boolean
 
   constructor(
     deps: UsersDeps,
     members: VolumeMembers,
     dirOf: (name: string) => string | undefined,
+    isParked: (name: string) => boolean = () => false,
   ) {
+    this.#isParked = isParked
     this.#deps = deps
     this.members = members
     this.#dirOf = dirOf
@@ -59,6 +72,12 @@ export class FunctionUsers implements VolumeUsers {
     const settings = { limitBytes: (members[0] ? sizeMb : volumeMbMax) * 2 ** 20, failsOver }
     this.#settings.set(members, settings)
     return settings
+  }
+
+  snapshotTimesOf(name: string): readonly SnapshotTimes[] | undefined {
+    const members = this.members.of(name)
+    if (!this.#times.has(members)) this.#times.set(members, snapshotTimesOf(members))
+    return this.#times.get(members)
   }
 
   stopGroupsOf(name: string, users: readonly string[]): string[][] {
@@ -157,6 +176,7 @@ export class FunctionUsers implements VolumeUsers {
 
   /** During a rollout, the version that should run here may have no volume, or another. */
   #specsOf(name: string): FnSpec[] {
+    if (this.#isParked(name)) return []
     const specs = this.members.of(name).map(route => this.#deps.exec.invocations.specOf(route))
     return specs.filter(({ volume }) => volume?.name === name)
   }

@@ -6,6 +6,7 @@ import { PeerMethod } from '../cluster/link/peer-method.ts'
 import { isLostFor } from '../cluster/lost-nodes.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { DirsByName } from '../model/named-volumes/layout.ts'
+import { countOn, type PlacedVolume, rankNodes } from '../model/named-volumes/placement.ts'
 import type { Node } from '../model/objects.ts'
 import {
   failoverRecordsSince,
@@ -29,6 +30,7 @@ export class VolumeView {
   #volumes = new Map<string, Volume>()
   #nodes: readonly Node[] = []
   readonly #silentSinceMs = new Map<number, number>()
+  readonly #reserved = new Map<string, number>()
   readonly #everConnected = new Set<number>()
   readonly #stoppedMs = new Map<number, number>()
 
@@ -140,15 +142,31 @@ export class VolumeView {
     return isLost ? 'lost' : 'awaited'
   }
 
-  /** The nodes that can take a volume, with the fewest volumes first. */
-  candidates(fitting?: readonly number[]): number[] {
-    const byNode = Map.groupBy(this.all(), ({ move, home }) => move?.to ?? home)
-    const countOn = (id: number) => byNode.get(id)?.length ?? 0
-    return this.#nodes
+  /** The nodes that can take a volume, in the order of `rankNodes`. */
+  candidates(fitting?: readonly number[], apartFrom: readonly string[] = []): number[] {
+    const nodes = this.#nodes
       .filter(({ id, state }) => state === 'active' && this.isConnected(id))
       .map(({ id }) => id)
       .filter(id => fitting?.includes(id) ?? true)
-      .sort((a, b) => countOn(a) - countOn(b))
+    return rankNodes(nodes, this.#placed(), apartFrom)
+  }
+
+  /** How many of these volumes are on the node, or on their way to it. */
+  countOn(node: number, names: readonly string[]): number {
+    return countOn(node, this.#placed(), names)
+  }
+
+  /** Counts the volume for a node while its move is proposed, so that simultaneous moves spread. */
+  reserve(name: string, node: number): Disposable {
+    this.#reserved.set(name, node)
+    return { [Symbol.dispose]: () => void this.#reserved.delete(name) }
+  }
+
+  #placed(): PlacedVolume[] {
+    return this.all().map(volume => {
+      const home = this.#reserved.get(volume.name)
+      return home === undefined ? volume : { name: volume.name, home }
+    })
   }
 
   /** Why a volume does not leave its drained home. */

@@ -183,6 +183,15 @@ const samples: Readonly<Record<string, Samples>> = {
   'keep-image-volumes': { valid: [['true', true]], invalid: texts('maybe') },
   'volume-size': { valid: [...numbers(102_400, 1), ['2GiB', 2048]], invalid: numbers(-1, 102_401) },
   'volume-failover': { valid: [['true', true]], invalid: texts('maybe') },
+  'snapshot-every': {
+    valid: texts('1h', '30d', '0 3 * * *'),
+    invalid: texts('500ms', '31d', 'often', '61 * * * *', '0 0 30 2 *'),
+  },
+  'replica-group': { ...words('db', 'cache'), invalid: texts('DB', 'a.b', '5') },
+  'primary-check': {
+    ...words(':8008/primary', ':80/'),
+    invalid: texts('8008', ':8008', ':70000/', ':1/a b'),
+  },
   processes: {
     valid: texts('worker=3,clock=0', 'a=1000'),
     invalid: texts('web=2', 'a=1001', 'a=-1', 'worker'),
@@ -221,6 +230,7 @@ function effectOf(fn: Fn) {
     processes,
     access,
     volume: readSettings(functionSettings.volume, fn.annotations),
+    replicas: readSettings(functionSettings.replicas, fn.annotations),
     responses: readSettings(functionSettings.responses, fn.annotations),
     policy: policyOf(fn.annotations),
   }
@@ -264,6 +274,8 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'health-retries': [],
   restart: [],
   'update-order': ['service'],
+  'replica-group': ['service'],
+  'primary-check': [],
   'run-once': [],
   'named-volumes': [],
   'keep-image-volumes': [],
@@ -277,6 +289,7 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   spa: [],
   'volume-size': [],
   'volume-failover': [],
+  'snapshot-every': [],
   'rate-limit-by': [],
   'async-methods': [],
   'async-status': [],
@@ -293,6 +306,7 @@ test.each([
   ['function', '--no-async', '--async --async-status=200', 'async-status', 'needs async'],
   ['function', '--retry-delay=5s --attempts=1', '', 'retry-delay', 'no retries'],
   ['function', '--retry-delay=5m', '--max-retry-delay=1m', 'retry-delay', 'is shorter'],
+  ['service', '--volume-failover', '--volume=data --replica-group=db', 'volume-failover', 'never'],
   ['service', '--processes=wroker=2', '', 'processes', 'no type wroker'],
 ])('%s: %s over "%s" is warned of', (kind, args, stored, name, reason) => {
   const warnings = warningsOf(kind, args.split(' '), stored.split(' ').filter(Boolean))

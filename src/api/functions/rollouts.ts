@@ -1,6 +1,9 @@
 /** The progress of rollouts, and the restart of a function. */
 import { joinLists } from '../../cluster/link/peer-method.ts'
 import { idFrom } from '../../http/url.ts'
+import { replicaGroupOf } from '../../model/services/replica-groups.ts'
+import { isStopped } from '../../model/services/stopped.ts'
+import { mountsVolume } from '../../model/volume-settings.ts'
 import type { ReleaseControl } from '../../processes/types.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { RolloutList, RolloutStatus } from '../../wire/versions.ts'
@@ -25,7 +28,12 @@ export function rolloutsApi(deps: RolloutsDeps): RouteHandlers {
       return jsonResponse(await listRollouts(deps, fn.appId, fn.id))
     },
     'POST /fnd/v1/fns/:fn_id/restart': async ({ params, body, request }) => {
-      const [id, stopsFirst] = [idFrom(params.fn_id), body.stop_first === true]
+      const id = idFrom(params.fn_id)
+      const fn = state.fn(id)
+      // A member's rollout stops it first anyway, but waits for its turn.
+      const takesTurn =
+        replicaGroupOf(fn?.annotations) && mountsVolume(fn?.annotations) && !isStopped(fn)
+      const stopsFirst = body.stop_first === true && !takesTurn
       const command = { type: 'fn.restart', id, atMs: clock.nowMs(), stopsFirst } as const
       return deletedResponse(await guard.adminRequestOf(request).propose(command))
     },

@@ -16,8 +16,10 @@ import {
   withVolumeLayouts,
 } from './named-volumes.ts'
 import { declaredOrder, runsOneCommand } from './order.ts'
+import { reachablePrimary } from './primary-check.ts'
 import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
+import { separateReplicas } from './replica-groups.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
 import { fitsProcess, hasStartCommand, runsCommands } from './starts.ts'
 import { hiddenRedis, overriddenSecrets, portReferences } from './variables.ts'
@@ -41,9 +43,11 @@ const rules: readonly Rule[] = [
   addedPaths,
   changedMounts,
   sharedFailover,
+  separateReplicas,
   unknownImageVolumes,
   diskInMemory,
   portReferences,
+  reachablePrimary,
   hiddenRedis,
   overriddenSecrets,
   replacedPort,

@@ -10,6 +10,8 @@ import {
   hasVolume,
   imageVolumesSetting,
   mayUseVolumes,
+  membersOf,
+  sharedSettingsOf,
   volumeNameOf,
   volumeSettings,
   volumesSetting,
@@ -102,7 +104,9 @@ export const sharedFailover: Rule = ({ before, after }) => {
   const exposedIn = (app: Transition['after']) => {
     const all = [...(app?.fns.values() ?? [])].filter(hasVolume)
     const asking = all.filter(({ fn }) => volumeSettings(fn.annotations).failsOver)
-    const volumes = new Set(asking.map(volumeNameOf))
+    const volumes = new Set(
+      asking.map(volumeNameOf).filter(name => sharedSettingsOf(membersOf(name, all)).failsOver),
+    )
     return all.filter(one => !asking.includes(one) && volumes.has(volumeNameOf(one)))
   }
   const known = exposedIn(before).map(({ fn }) => fn.id)

@@ -2,6 +2,7 @@
 
 import { assert } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
+import type { Address } from '../../base/parse/address.ts'
 import type { TcpAddress } from '../../http/client/client.ts'
 import { PlainClient } from '../../http/client/plain.ts'
 import type { Instance, StartSpec, TcpPorts } from '../driver.ts'
@@ -57,7 +58,13 @@ export async function startInstance(
   checks: StartChecks = { wait: new StartWait(process, options.startTimeoutMs, options.signal) },
 ): Promise<Instance> {
   using _ = spec.progress?.logWhileWaiting(text => process.log(text))
+  if (spec.progress) spec.progress.addressOf = port => boundAddressOf(options.endpoint, port)
   return await new ServiceStart(process, spec, options, checks).start()
+}
+
+function boundAddressOf(endpoint: Endpoint, port: number): Address | undefined {
+  const found = endpoint.addressOf(port)
+  return found && { host: found.hostname, port: found.port }
 }
 
 class ServiceStart {
@@ -154,10 +161,9 @@ class ServiceStart {
     this.#probeAfter(protocolWaitMsMin)
     const admission = (): Admission => this.#admission()
     const tcp: TcpPorts = {
-      addressOf(port) {
-        const found = opensAnyPort || tcpPorts.includes(port) ? endpoint.addressOf(port) : undefined
-        return found && { host: found.hostname, port: found.port }
-      },
+      addressOf: port =>
+        opensAnyPort || tcpPorts.includes(port) ? tcp.boundAddressOf(port) : undefined,
+      boundAddressOf: port => boundAddressOf(endpoint, port),
       stopping: this.#stopping.signal,
       get refusesCalls() {
         return !admission().admitsVisitors

@@ -1,5 +1,6 @@
 /** Records what one start waits for. The log, the status, the deploy and the order read that. */
 import { contain } from '../../base/faults.ts'
+import type { Address } from '../../base/parse/address.ts'
 import { ReasonFilter, type StartStage, startStages } from '../../model/services/waiting-start.ts'
 
 /** The fields of a spec that say whose start it is. */
@@ -27,6 +28,8 @@ export class StartProgress {
   condition: Condition = { what: 'its code or image' }
   /** Undefined unless a container runs. */
   ports: OpenPorts | undefined
+  /** Where a port of the process is reached. Undefined until that runs. */
+  addressOf: ((port: number) => Address | undefined) | undefined
   stage: StartStage = 'starting'
   hasEnded = false
   readonly #sinceMs = performance.now()

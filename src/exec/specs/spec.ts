@@ -6,6 +6,7 @@ import type { PlacedMount } from '../../model/named-volumes/layout.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { hasPrivatePorts, instanceCountOf, opensAnyPort } from '../../model/private-ports.ts'
 import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
+import { needsEmptyVolume } from '../../model/services/replica-groups.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { defaultsOf, readSettings } from '../../model/setting.ts'
 import { type FnSettings, routeSettings } from '../../model/settings.ts'
@@ -50,7 +51,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
   const routeMax = format === 'default' ? undefined : hotInstancesMax
   const { paths, mounts } = volumeSettings(fn.annotations)
-  const hasVolume = paths.length + mounts.length > 0
+  const hasVolume = paths.length + mounts.length > 0 || needsEmptyVolume(fn.annotations)
   const spec = {
     ...settings,
     fnId: fn.id,

@@ -7,6 +7,7 @@ import { CommandGate } from '../../processes/moves/command-gate.ts'
 import { type OneOffs, openOneOffs } from '../../processes/one-off/open.ts'
 import { openProcesses, type Processes } from '../../processes/open.ts'
 import { ScheduledCommands } from '../../processes/scheduled-commands.ts'
+import { ReplicaGroups } from '../../rollout/groups/replica-groups.ts'
 import { openScale, type Scale } from '../../status/scale.ts'
 import { ServiceStates } from '../../uptime/services.ts'
 import { type AccessNode, openAccess } from '../cluster/access.ts'
@@ -18,6 +19,7 @@ import type { Placement } from './execution.ts'
 
 export interface Dispatchers extends Placement {
   readonly commandGate: CommandGate
+  readonly groups: ReplicaGroups
   readonly scheduled: ScheduledCommands
   readonly rollouts: RolloutsNode
   readonly access: AccessNode
@@ -46,6 +48,11 @@ export function openDispatchers(
   const commandGate = new CommandGate(cluster, exec.runner)
   const scheduled = new ScheduledCommands({ cluster, exec, commandGate })
   lifecycle.addDrain(() => scheduled.drain(config.limits.drainMs))
+  const groups = new ReplicaGroups({
+    cluster,
+    listServices: fnIds => workloads().services.list(fnIds),
+    isStranded: route => node.volumes.isStranded(route),
+  })
   const rollouts = opening.use(
     openRollouts({
       config,
@@ -57,6 +64,7 @@ export function openDispatchers(
       balancing,
       catchUp,
       lifecycle,
+      groups,
       workersOf: route => workloads().processes.workersOf(route),
       commandCallOf: fnId => scheduled.callOf(fnId),
       nodeToTry: fn => workloads().queries.nodeToTry(fn),
@@ -83,7 +91,7 @@ export function openDispatchers(
     }),
   )
   const scale = opening.use(openScale(cluster, handlers, exec.runner, queue.strain))
-  return { ...node, commandGate, scheduled, rollouts, access, hold, queue, scale }
+  return { ...node, commandGate, groups, scheduled, rollouts, access, hold, queue, scale }
 }
 
 /** Opens volumes, workers and one-off commands, and tracks the state of each service. */
@@ -111,6 +119,8 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
     metrics,
     log,
     config,
+    groups: node.groups,
+    hasCommands: (home, app) => node.commandGate.wouldCutOff({ node: home, app }),
     packs: cluster.files.packs,
     collectBundles: () => collector.run(),
     isStopping: () => lifecycle.isStopping,
@@ -142,6 +152,7 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
     cluster,
     exec,
     volumes,
+    ports,
     processes,
     isDraining,
     nextNodeOf: route => balancing.balancer.placeQueued(route, []),

@@ -16,6 +16,7 @@ import { FndError } from '../../../base/errors.ts'
 import { largeTmpDir } from '../../../base/files/scratch.ts'
 import { countOf } from '../../../base/format.ts'
 import { shellWord } from '../../../base/shell-word.ts'
+import { replicaGroupsOf, restoredGroupText } from '../../../model/services/replica-groups.ts'
 import { isStopped } from '../../../model/services/stopped.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import type { WireApp } from '../../../wire/objects.ts'
@@ -86,6 +87,8 @@ export async function restoreApp(
 
   const createdAt = new Date(backup.head.createdMs).toISOString()
   const warnings = [...warningsOf(backup, original), ...findOldAddresses(original, present)]
+  for (const group of replicaGroupsOf(saved.fns.map(({ fn }) => fn)).keys())
+    warnings.push(restoredGroupText(name, group))
   for (const warning of warnings) terminal.note(`warning: ${warning}`)
   const losses = describeLosses(saved, present)
   if (losses.length > 0) {

@@ -14,6 +14,7 @@ import {
   roleOf,
   serverGraphOf,
 } from '../../../model/services/order.ts'
+import { areInOneGroup } from '../../../model/services/replica-groups.ts'
 import { hasReached, type StartStage } from '../../../model/services/waiting-start.ts'
 
 export interface StepFn extends OrderedFn {
@@ -32,10 +33,19 @@ export function stepsOf<F extends StepFn>(fns: readonly F[]): Steps<F> {
   const graph = serverGraphOf(fns, 'start')
   /** How many steps follow that of a function. */
   const depths = new Map<F, number>()
-  const depthOf = (fn: F): number => Math.max(depths.get(fn) ?? 0, Number(roleOf(fn) === 'tcp'))
+  // The members of a replica group share a step, because none may get ready without the others.
+  const withGroup = (fn: F): F[] => fns.filter(one => one === fn || areInOneGroup(one, fn))
+  const depthOf = (fn: F): number =>
+    Math.max(depths.get(fn) ?? 0, Number(withGroup(fn).some(one => roleOf(one) === 'tcp')))
   for (const fn of clientsFirst(graph).flat())
     for (const server of graph.get(fn) ?? [])
-      depths.set(server, Math.max(depthOf(server), depthOf(fn) + Number(needsOwnStep(server, fn))))
+      depths.set(
+        server,
+        Math.max(
+          depthOf(server),
+          depthOf(fn) + Number(withGroup(server).some(one => needsOwnStep(one, fn))),
+        ),
+      )
   const length = Math.max(0, ...fns.map(depthOf))
   const mayGoAhead = (fn: F): boolean => fn.isNew && needsNoTrial(fn) && isBackEnd(fn)
   return {
