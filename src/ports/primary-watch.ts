@@ -19,7 +19,7 @@ export interface PrimaryWatchDeps {
 class Member {
   readonly fnId: string
   readonly clients = new Set<SocketSide>()
-  /** The ports that were found open since its last check, so that busy clients cause few lookups. */
+  /** The ports found open since its last check, so that busy clients cause few lookups. */
   readonly openPorts = new Set<number>()
   result: CheckResult | undefined
   passedMs = -Infinity

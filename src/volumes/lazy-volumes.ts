@@ -9,7 +9,7 @@ import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
 import type { ReleaseRoute, VolumeAccess } from '../exec/parts.ts'
 import type { VolumeHomes } from '../lb/balancer.ts'
-import { groupOfRoute } from '../model/services/replica-groups.ts'
+import { groupOfRoute, replicaGroupOf } from '../model/services/replica-groups.ts'
 import { routine, type StoredSnapshot } from '../model/volume.ts'
 import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
@@ -97,7 +97,9 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
 
   /** Whether the function's volume is parked, or its home is lost and no failover is coming. */
   isStranded(route: FnRoute): boolean {
-    return hasVolume(route) && this.#loaded?.service.isStranded(volumeNameOf(route)) === true
+    if (this.#loaded === undefined || !hasVolume(route)) return false
+    const isReplica = replicaGroupOf(route.fn.annotations) !== undefined
+    return this.#loaded.service.isStranded(volumeNameOf(route), isReplica)
   }
 
   admits({ volume }: FnSpec): boolean {

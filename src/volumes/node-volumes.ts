@@ -263,10 +263,12 @@ export class NodeVolumes implements AsyncDisposable {
     return `${name} is on ${this.view.nodeText(home)}, which does not respond`
   }
 
-  isStranded(name: string): boolean {
+  isStranded(name: string, isReplica: boolean): boolean {
     const volume = this.view.get(name)
     if (volume?.isParked) return true
     if (volume === undefined || this.whyLost(volume) === undefined) return false
+    // The client of a replica group has other members to try.
+    if (!isReplica && this.view.mayBeBooting(volume.home)) return false
     return !leavesLostHome(volume, this.users.settingsOf(name).failsOver)
   }
 

@@ -137,9 +137,13 @@ export class VolumeView {
 
   contactWith(id: number): Contact {
     if (this.isConnected(id)) return 'connected'
-    const mayBeBooting = this.node(id) !== undefined && !this.#everConnected.has(id)
-    const isLost = isLostFor(mayBeBooting ? 'volumesAfterBoot' : 'volumes', this.silentMs(id))
-    return isLost ? 'lost' : 'awaited'
+    return !this.mayBeBooting(id) && isLostFor('volumes', this.silentMs(id)) ? 'lost' : 'awaited'
+  }
+
+  /** After an outage of the whole cluster, machines take very different times to boot. */
+  mayBeBooting(id: number): boolean {
+    const isUnseen = this.node(id) !== undefined && !this.#everConnected.has(id)
+    return isUnseen && !isLostFor('volumesAfterBoot', this.silentMs(id))
   }
 
   /** The nodes that can take a volume, in the order of `rankNodes`. */

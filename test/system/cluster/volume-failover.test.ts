@@ -58,13 +58,26 @@ test('turning failover on through another node does not restart the service', as
   expect(await user.get('/t/shop/web/')).toBe(id)
 }, 400_000)
 
-test('a connection to a lost home waits if a failover is coming', async () => {
+test('a connection to a lost home waits only for a failover, or for a boot', async () => {
   await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' })
   using user = new Workspace(cluster.node(0), groupProject)
   const flags = '--tcp 5432 --volume data --volume-failover --config ME=moved'
   const { tcp } = await user.json(`deploy db --app shop --name db ${flags}`)
   await user.ok('volumes move shop/db 3')
   expect(await ask(tcp[0].address)).toBe('moved')
+  const fixed = await user.json(
+    'deploy db --app blog --name db --tcp 5432 --volume data --start-timeout 600 --config ME=fixed',
+  )
+  await user.ok('volumes move blog/db 3')
   await cluster.node(2).stop('SIGKILL')
-  expect(await ask(tcp[0].address)).toBe('moved')
-}, 240_000)
+  expect(await Promise.all([ask(tcp[0].address), ask(fixed.tcp[0].address)])).toEqual(['moved', ''])
+
+  for (const node of cluster.nodes.slice(0, 2)) await node.stop('SIGKILL')
+  await Promise.all(cluster.nodes.slice(0, 2).map(node => node.start()))
+  const isReported = async (): Promise<boolean> =>
+    (await user.run('status')).stdout.includes('blog/db is down')
+  await until(isReported, 'the home is overdue')
+  const waiting = ask(fixed.tcp[0].address)
+  await cluster.node(2).start()
+  expect(await waiting).toBe('fixed')
+}, 400_000)
