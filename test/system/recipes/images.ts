@@ -20,9 +20,9 @@ interface Image {
 const fixtures = join(import.meta.dir, 'fixtures')
 
 /** Runs a script of `install` once on this machine, and returns the directory that it filled. */
-export function install(name: string, argument = ''): Promise<string> {
+export function install(name: string, argument = '', label = argument): Promise<string> {
   const read = (file: string) => readFileSync(join(import.meta.dir, `install/${file}.sh`), 'utf8')
-  return generated(`${name}${argument}`, `set -- ${argument}\n${read('debian')}${read(name)}`)
+  return generated(`${name}${label}`, `set -- ${argument}\n${read('debian')}${read(name)}`)
 }
 
 function postgres(version: string, volume: string, data: string): Image {
@@ -34,7 +34,13 @@ function postgres(version: string, volume: string, data: string): Image {
   }
 }
 
+function installPatroni(): Promise<string> {
+  const path = join(import.meta.dir, '../../../examples/notes-replicated/db/Dockerfile')
+  return install('patroni', /PACKAGES="(.*)"/.exec(readFileSync(path, 'utf8'))?.[1], '')
+}
+
 const images = {
+  'debian:13-slim': { install: installPatroni, changes: ['CMD ["bash"]'] },
   'postgres:17': postgres('17', '/var/lib/postgresql/data', '/var/lib/postgresql/data'),
   'postgres:18': postgres('18', '/var/lib/postgresql', '/var/lib/postgresql/18/docker'),
   'python:3.13-slim': {

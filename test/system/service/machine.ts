@@ -52,6 +52,14 @@ const bootScript = `
   rm -rf root/lib/systemd/system-generators root/etc/systemd/system/timers.target.wants
   echo "$NAME" > root/etc/hostname
   echo "127.0.0.1 localhost $NAME" > root/etc/hosts
+  if [ -n "$HAS_DATA_DISK" ]; then
+    [ -e disk.img ] || { truncate -s 20G disk.img; mkfs.ext4 -q disk.img; mkdir disk; }
+    # The kernel releases the device of an earlier boot in the background.
+    while [ -n "$(losetup -j disk.img)" ]; do sleep 0.1; done
+    mount -o loop,noinit_itable disk.img disk
+    mkdir -p disk/fnd
+    MORE="$MORE --bind=$PWD/disk/fnd:/var/lib/fnd"
+  fi
   # Nothing reads the console, so systemd would block once its status lines have filled it.
   exec systemd-nspawn --quiet --boot --directory root --machine "$NAME" --private-network \\
     --register=no --keep-unit --capability=all --console=passive --resolv-conf=off \\
@@ -64,6 +72,8 @@ export interface MachineOptions {
   readonly hasDockerDisk?: boolean
   /** A directory of the host that becomes /var/lib/fnd. */
   readonly dataDir?: string
+  /** Gives fnd's data a file system of its own, which loses its unflushed writes in `cutPower`. */
+  readonly hasDataDisk?: boolean
 }
 
 export class Machine extends RootShell implements AsyncDisposable {
@@ -99,7 +109,7 @@ export class Machine extends RootShell implements AsyncDisposable {
   }
 
   #powerOn(): Bun.Subprocess {
-    const { memoryMb, hasDockerDisk, dataDir } = this.#options
+    const { memoryMb, hasDockerDisk, hasDataDisk, dataDir } = this.#options
     if (memoryMb !== undefined) limitMemory(this.#cgroups, memoryMb)
     const binds = ['docker', 'containerd', 'containers'].map(
       dir => `--bind=${this.#dir}/${dir}:/var/lib/${dir}`,
@@ -115,6 +125,7 @@ export class Machine extends RootShell implements AsyncDisposable {
         MORE: [...(hasDockerDisk ? binds : []), dataDir && `--bind=${dataDir}:/var/lib/fnd`].join(
           ' ',
         ),
+        HAS_DATA_DISK: hasDataDisk ? 'yes' : '',
       },
       stdio: ['ignore', log, log],
     })
@@ -129,6 +140,16 @@ export class Machine extends RootShell implements AsyncDisposable {
     }, 200)
     await this.attempt('systemctl poweroff')
     await this.#nspawn.exited
+    await this.bootAgain()
+  }
+
+  /** Needs `hasDataDisk`. Unplug the machine first, or its peers see their connections close. */
+  async cutPower(): Promise<void> {
+    await $`xfs_io -x -c shutdown /proc/${this.#init}/root/var/lib/fnd`
+    await this.#kill()
+  }
+
+  async bootAgain(): Promise<void> {
     this.#init = ''
     await this.#removeCgroups()
     this.#nspawn = this.#powerOn()
@@ -164,7 +185,12 @@ export class Machine extends RootShell implements AsyncDisposable {
 
   /** Copies a file of this machine to `path`, which is relative to /root. */
   async put(source: string, path = basename(source)): Promise<void> {
-    await $`cp ${source} ${join('/proc', this.#init, 'root/root', path)}`
+    await $`cp ${source} ${this.pathOf(path)}`
+  }
+
+  /** Where this process finds `path`, which is relative to the machine's /root. */
+  pathOf(path: string): string {
+    return join('/proc', this.#init, 'root/root', path)
   }
 
   /** Connects two machines with a virtual cable: this one is 10.0.0.1, the other 10.0.0.2. */
@@ -186,18 +212,33 @@ export class Machine extends RootShell implements AsyncDisposable {
     }
   }
 
+  /** Connects the machine to a bridge in this process's network, by a cable with this name. */
+  async plugInto(bridge: string, cable: string, address: string): Promise<void> {
+    await $`ip link add ${cable} up master ${bridge} type veth peer name lan netns ${this.#init}`
+    // Its peers remember the MAC address of an earlier boot.
+    const mac = ['02:00', ...address.split('.').map(part => Number(part).toString(16))].join(':')
+    await this.run(`ip address add ${address}/24 dev lan; ip link set lan address ${mac} up`)
+  }
+
   /** Runs a program that the machine lacks in its network. */
   runInNetwork(...command: string[]): Promise<string> {
     return $`nsenter -t ${this.#init} -n ${command}`.text()
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    await this.#kill()
+    await this.#removeCgroups()
+    rmSync(this.#dir, { recursive: true, force: true })
+  }
+
+  async #kill(): Promise<void> {
     const init = this.#findInit()
     // The kernel kills all processes of a pid namespace when its first process exits.
     if (init === '') this.#nspawn.kill('SIGKILL')
     else process.kill(Number(init), 'SIGKILL')
+    // With cgroup v1, a container that is frozen for a snapshot dies only when it thaws.
+    const thaw = ['-exec', 'sh', '-c', 'echo THAWED > "$0"', '{}', ';']
+    await $`find ${this.#cgroups} -name freezer.state ${thaw}`.quiet().nothrow()
     await this.#nspawn.exited
-    await this.#removeCgroups()
-    rmSync(this.#dir, { recursive: true, force: true })
   }
 }

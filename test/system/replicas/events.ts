@@ -1,0 +1,120 @@
+/** What happens to the replicated database in its drill: faults, and the procedures of its page. */
+import assert from 'node:assert/strict'
+import { fillIn, type Values } from '../manual/section.ts'
+import { ShellBlocks } from '../shell-blocks.ts'
+import type { Ledger } from './ledger.ts'
+import { type Host, memberPid, type Roles, type Site } from './site.ts'
+
+export interface Scene {
+  readonly site: Site
+  readonly ledger: Ledger
+  readonly roles: Roles
+  /** Each event of a kind gets the next host. */
+  readonly host: Host
+}
+
+export interface EventKind {
+  readonly run: (scene: Scene) => Promise<unknown>
+  /** All members are down for a while, so the limit on the pause does not apply. */
+  readonly stopsAll?: true
+}
+
+/** Runs a block of the example's page. `at` is its position under the heading. */
+export function follow(site: Site, heading: string, at = 0, values: Values = {}): Promise<string> {
+  const { remaining } = new ShellBlocks(['examples/notes-replicated/README.md'])
+  const block = remaining.filter(one => one.heading === heading)[at]
+  assert(block, `the page has no block ${at} under "${heading}"`)
+  return runInExample(site, fillIn(block.script, values))
+}
+
+function runInExample(site: Site, script: string): Promise<string> {
+  return site.first.machine.run(`cd examples/notes-replicated\n${script}`)
+}
+
+async function cutPowerOf(host: Host, { site, ledger }: Scene): Promise<void> {
+  await site.cutPower([host])
+  await ledger.waitForWrites()
+  await site.powerOn(host)
+}
+
+async function cutAllPower({ site }: Scene): Promise<void> {
+  await site.cutPower(site.hosts)
+  await Promise.all(site.hosts.map(host => site.powerOn(host)))
+}
+
+async function partitionPrimary({ site, ledger, roles }: Scene): Promise<void> {
+  await using _ = await site.partition(roles.leader.host)
+  await ledger.waitForWrites()
+}
+
+async function drain({ ledger, host: { name, machine } }: Scene): Promise<void> {
+  await machine.run(`fnd nodes drain ${name}`)
+  assert.equal(await machine.run('docker ps -q --filter volume=/data'), '')
+  await ledger.waitForWrites()
+  await machine.run(`fnd nodes undrain ${name}`)
+}
+
+/** The base image has no newer packages to offer, so a marker stands for them. */
+async function upgradePostgres({ site }: Scene): Promise<void> {
+  const marker = `/upgrade-${crypto.randomUUID()}`
+  const dockerfile = new Blob([`FROM debian:13-slim\nRUN touch ${marker}`])
+  await site.first.machine.run('docker build -t debian:13-slim -', dockerfile)
+  await follow(site, 'Upgrade PostgreSQL')
+  for (const { machine } of site.hosts) await machine.run(`ls /proc/${memberPid}/root${marker}`)
+}
+
+async function replaceMachine({ site, ledger, roles }: Scene): Promise<void> {
+  // The first host also stands for the operator's own machine.
+  const { name, host } = roles.leader.host === site.first ? roles.sync_standby : roles.leader
+  await site.destroy(host)
+  await ledger.waitForWrites()
+  await site.addNode()
+  await follow(site, 'Replace a machine', 0, { pg2: name, n2: host.name })
+}
+
+const harmfulMigration = `services:
+  migrate:
+    build: db
+    command: [psql, -h, db, -c, "UPDATE notes SET text = 'spoiled'"]
+    environment: { PGPASSWORD: '\${DB_PASSWORD}' }
+    depends_on: [pg1, pg2, pg3]
+    restart: 'no'
+`
+
+async function undoMigration({ site, ledger }: Scene): Promise<void> {
+  await site.first.machine.write('examples/notes-replicated/migration.yaml', harmfulMigration)
+  const startMs = performance.now()
+  await runInExample(site, 'fnd deploy compose.yaml migration.yaml')
+  assert.match(await follow(site, 'Look at it', 1), /spoiled/)
+  const output = await follow(site, 'Undo a migration')
+  const [flag] = /--before-deploy \d+/.exec(output) ?? assert.fail(output)
+  await follow(site, 'Undo a migration', 1, { '--before-deploy 7': `${flag} --yes` })
+  ledger.giveUpSince(startMs)
+}
+
+async function restoreBackup({ site, ledger }: Scene): Promise<void> {
+  const heading = 'Restore a backup on one new machine'
+  const [old, startMs] = [site.hosts, performance.now()]
+  await follow(site, heading)
+  const { machine } = await site.boot()
+  const path = 'examples/notes-replicated/fnd.backup'
+  await machine.put(site.first.machine.pathOf(path), path)
+  await machine.run('cp fnd examples/notes-replicated')
+  for (const host of old) await site.destroy(host)
+  ledger.giveUpSince(startMs)
+  await follow(site, heading, 1)
+}
+
+export const eventKinds = {
+  'power-primary': { run: scene => cutPowerOf(scene.roles.leader.host, scene) },
+  'power-standby': { run: scene => cutPowerOf(scene.roles.sync_standby.host, scene) },
+  'power-all': { run: cutAllPower, stopsAll: true },
+  partition: { run: partitionPrimary },
+  crash: { run: ({ host }) => host.machine.run('systemctl kill --kill-who=main -s KILL fnd') },
+  drain: { run: drain },
+  upgrade: { run: ({ host }) => host.machine.run('./fnd service install') },
+  'minor-upgrade': { run: upgradePostgres },
+  replace: { run: replaceMachine },
+  undo: { run: undoMigration, stopsAll: true },
+  restore: { run: restoreBackup, stopsAll: true },
+} satisfies Record<string, EventKind>
