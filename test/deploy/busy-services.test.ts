@@ -47,7 +47,7 @@ test.concurrent('an event loop gets more tasks before any has ended', async () =
   for (const call of work.calls) await fetch(String(call), { method: 'DELETE' })
 })
 
-test.concurrent('a server that sheds load does not use up the attempts of its backlog', async () => {
+test.concurrent('a server that sheds load does not use up all attempts', async () => {
   const source = `let isBusy = false, refused = 0
 require('http').createServer((request, response) => {
   if (request.method !== 'POST') return response.end(String(refused))

@@ -126,7 +126,7 @@ export class ServiceLimit {
         this.#usualProbeMs = Math.min(...this.#idleProbesMs)
     } else if (!this.#lowerIfStalled(nowMs)) {
       if (hasPassed) this.#usualProbeMs = Math.min(this.#usualProbeMs ?? Infinity, tookMs)
-      // Of many brief calls, a few end during every probe, even if it has waited for none.
+      // A few of many brief calls end during every probe, even if it has waited for none.
       const awaited = Math.max(0, ended - (this.#areCallsBrief ? Math.floor(running / 10) : 0))
       if (nowMs >= this.#holdUntilMs)
         this.#byProbes = Math.max(this.#byProbes, running - awaited + 1)
