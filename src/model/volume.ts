@@ -86,6 +86,8 @@ export interface Volume {
   readonly isSaved?: true | undefined
   /** A drain has stopped this member of a replica group, which stays on its node. */
   readonly isParked?: true | undefined
+  /** This member was replaced and has not been up since, so it is no copy of its group's data. */
+  readonly isEmptied?: true | undefined
   /** Failovers that may have left writes behind, until an operator acknowledges them. */
   readonly losses?: readonly VolumeLoss[] | undefined
 }
@@ -111,6 +113,7 @@ export const isVolumeChange = is.union(
   is.object({ do: is.literal('park') }),
   is.object({ do: is.literal('unpark') }),
   is.object({ do: is.literal('replace'), to: is.positive }),
+  is.object({ do: is.literal('refilled') }),
   is.object({ do: is.literal('lease'), lease: is.literal('off', 'promised', 'on') }),
   is.object({
     do: is.literal('snapshot'),
@@ -140,7 +143,7 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
     ...fields,
     revision: old.revision + 1,
   })
-  const arriveAt = (home: number, savedEpochs = old.savedEpochs) =>
+  const arriveAt = (home: number, savedEpochs = old.savedEpochs, restores?: number) =>
     next({
       home,
       savedEpochs,
@@ -148,6 +151,7 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
       phase: 'arriving',
       move: undefined,
       isParked: home === old.home ? old.isParked : undefined,
+      isEmptied: restores === undefined ? old.isEmptied : undefined,
     })
   const withThisEpoch = [...old.savedEpochs, epoch].slice(-savedEpochsMax)
   switch (change.do) {
@@ -159,14 +163,16 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
     case 'close':
       return phase === 'copying' ? next({ phase: 'closing' }) : undefined
     case 'hand-over':
-      return phase === 'closing' && move ? arriveAt(move.to, withThisEpoch) : undefined
+      return phase === 'closing' && move
+        ? arriveAt(move.to, withThisEpoch, move.restores)
+        : undefined
     case 'fence':
       if (old.lease !== 'on' || phase === 'arriving') return undefined
       return next({ phase: 'fenced', move: undefined })
     case 'take-over':
       // The last snapshot is given up, so a former home may have the only copy of its files.
       if (change.restores !== undefined)
-        return phase === 'arriving' ? arriveAt(change.to, [epoch]) : undefined
+        return phase === 'arriving' ? arriveAt(change.to, [epoch], change.restores) : undefined
       return arriveAt(change.to, phase === 'arriving' ? withThisEpoch : undefined)
     case 'shut-down':
     case 'fail-over':
@@ -178,7 +184,14 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
       return next({ isParked: undefined })
     case 'replace':
       // Without a last snapshot, the home builds an empty directory.
-      return { ...arriveAt(change.to), last: undefined, highestNumber: nextSnapshotNumber(old) - 1 }
+      return {
+        ...arriveAt(change.to),
+        last: undefined,
+        highestNumber: nextSnapshotNumber(old) - 1,
+        isEmptied: true,
+      }
+    case 'refilled':
+      return next({ isEmptied: undefined })
     case 'lease':
       return next({ lease: change.lease })
     case 'snapshot':

@@ -77,6 +77,7 @@ import type { App, Fn } from '../model/objects.ts'
 import type { OffsiteService } from '../offsite/service.ts'
 import type { OneOffs } from '../processes/one-off/open.ts'
 import type { Processes } from '../processes/open.ts'
+import type { RunReleases } from '../processes/types.ts'
 import type { ReplicaGroups } from '../rollout/groups/replica-groups.ts'
 import type { RolloutService } from '../rollout/service.ts'
 import { memoryUseOf } from '../status/memory-use.ts'
@@ -184,8 +185,11 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     recentTrials: new RecentTrials<RecentTrial>(),
     rollouts: deps.rollouts,
     groups: deps.groups,
-    parkMembers: (node: number) => exec.volumes.parkMembers(node),
-    runReleases: deps.processes.runReleases,
+    drainMembers: (node: number) => exec.volumes.drainMembers(node),
+    runReleases: async (...[plan, writer]: Parameters<RunReleases>) => {
+      const fns = await deps.groups.orderReleases(plan.app.id, plan.fns)
+      return deps.processes.runReleases({ ...plan, fns }, writer)
+    },
     releases: deps.processes.releases,
     commandGate: deps.processes.commandGate,
     deployLocks: deps.processes.deployLocks,

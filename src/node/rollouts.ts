@@ -15,7 +15,7 @@ import { isStopped } from '../model/services/stopped.ts'
 import { RolloutCoordinator } from '../rollout/coordinator.ts'
 import type { NodeReport } from '../rollout/decide.ts'
 import type { ReplicaGroups } from '../rollout/groups/replica-groups.ts'
-import { GroupTurns } from '../rollout/groups/turns.ts'
+import { GroupSequencer } from '../rollout/groups/sequencer.ts'
 import { KeptInstances } from '../rollout/kept.ts'
 import { serveReports } from '../rollout/reports.ts'
 import { trackRootErrors } from '../rollout/root-errors.ts'
@@ -74,7 +74,7 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
       return propose(deps, isUntried ? { ...decision, isUntried } : decision, route)
     },
     nowMs: () => performance.now(),
-    turns: new GroupTurns(deps.groups, () => performance.now()),
+    sequencer: new GroupSequencer(deps.groups, () => performance.now()),
   })
   const failed = new Map<string, FnRoute>()
   let isCurrent = false

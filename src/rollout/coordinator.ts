@@ -14,7 +14,7 @@ import { groupOfRoute } from '../model/services/replica-groups.ts'
 import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { decide } from './decide.ts'
-import type { GroupTurns, MemberRollout } from './groups/turns.ts'
+import type { GroupSequencer, MemberRollout } from './groups/sequencer.ts'
 import type { StandbyReport } from './standbys.ts'
 
 export interface Gathered {
@@ -37,7 +37,7 @@ export interface CoordinatorDeps {
   ) => Promise<unknown>
   readonly nowMs: () => number
   /** Takes the decisions for the members of replica groups. */
-  readonly turns?: GroupTurns
+  readonly sequencer?: GroupSequencer
 }
 
 interface Running {
@@ -69,7 +69,7 @@ export class RolloutCoordinator {
       const isSame = known?.route.rollout?.id === route.rollout.id
       this.#running.set(fnId, { route, sinceMs: isSame ? known.sinceMs : this.#deps.nowMs() })
     }
-    this.#deps.turns?.keepOnly(() => Array.from(this.#running.values(), one => one.route))
+    this.#deps.sequencer?.keepOnly(() => Array.from(this.#running.values(), one => one.route))
   }
 
   async round(): Promise<void> {
@@ -120,7 +120,7 @@ export class RolloutCoordinator {
       })
       return undefined
     })
-    this.#deps.turns?.advance(members)
+    this.#deps.sequencer?.advance(members)
     await Promise.all(proposals)
   }
 }

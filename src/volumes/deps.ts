@@ -69,8 +69,8 @@ export interface VolumeGroups {
   groupOf(name: string): string | undefined
   /** The volumes of the other members. */
   apartFrom(name: string): string[]
-  /** Resolves when no other member is restarting. */
-  waitForTurn(name: string): Promise<void>
+  /** Resolves when no other member is restarting, or at once if `only` names no member. */
+  waitForOthers(name: string, only?: readonly string[]): Promise<void>
   /** On the leader: takes the next step for a member whose home is connected. */
   lead(volume: Volume): Promise<void>
   moveAllOff(node: number): Promise<void>

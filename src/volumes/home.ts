@@ -220,7 +220,7 @@ export class Home {
     const onFailure = work === 'copy' ? refuseCopy : ignoreOperational
     // This one does most of the copying, while the app still serves.
     await this.#snapshot(routine).catch(onFailure)
-    await this.#deps.groups?.waitForTurn(this.first.name)
+    await this.#deps.groups?.waitForOthers(this.first.name, only)
     await this.#switching.close(closeReasons[work], only)
     await this.#snapshot(work === 'release' ? 'rollout' : 'copy').catch(onFailure)
     if (!this.mayWrite) throw new FndError('volume-busy')
@@ -366,7 +366,7 @@ export class Home {
       if (this.#now() - startMs < shortRoundMs) break
     }
     await this.#deps.users.waitForClients?.(this.first.name)
-    await this.#deps.groups?.waitForTurn(this.first.name)
+    await this.#deps.groups?.waitForOthers(this.first.name)
     // A release command may have the directory, and must not lose it halfway.
     await this.#withBothLocks(() => this.#deps.view.change(this.#current(), { do: 'close' }))
   }

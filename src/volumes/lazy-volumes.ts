@@ -70,8 +70,8 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return (await this.#loading)?.operations.list() ?? []
   }
 
-  async parkMembers(node: number): Promise<void> {
-    await (await this.#loading)?.service.placement.parkAll(node)
+  async drainMembers(node: number): Promise<void> {
+    await (await this.#loading)?.service.placement.forceDrain(node)
   }
 
   homeOf(route: FnRoute): number | undefined {

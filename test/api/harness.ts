@@ -279,7 +279,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     snapshotBeforeJobs: async () => undefined,
     runReleases: () => Promise.resolve({ event: 'done' as const }),
     groups: { awaitedByDrainOf: async () => [], findDown: async () => new Map() },
-    parkMembers: async () => undefined,
+    drainMembers: async () => undefined,
     commandGate: { waitForCommands: () => Promise.resolve([]) },
     deployLocks: new DeployLocks(
       {

@@ -93,7 +93,7 @@ type NodesApiDeps = AdminDeps &
   PlannedMoveDeps & {
     readonly cluster: ClusterControl
     /** Stops the members of replica groups on a drained node at once. */
-    readonly parkMembers: (node: number) => Promise<void>
+    readonly drainMembers: (node: number) => Promise<void>
   }
 
 async function nodeBody(cluster: ClusterControl, id: number): Promise<WireNode> {
@@ -152,7 +152,7 @@ export function nodeActionsApi(deps: NodesApiDeps): RouteHandlers {
       await waitBeforeMove(deps, request, { node }, isForced(query.force))
       return change(async (id, audit) => {
         await cluster.drain(id, audit)
-        if (isForced(query.force)) await deps.parkMembers(id)
+        if (isForced(query.force)) await deps.drainMembers(id)
       })({ params, request })
     },
     'POST /fnd/v1/nodes/:node_id/undrain': change((id, audit) => cluster.undrain(id, audit)),

@@ -7,8 +7,17 @@ import { rolloutMsMax } from '../decide.ts'
  * - `new`: the member is ready, but has not stayed up for `provenAfterMs` yet.
  * - `crashing`: the member runs at the moment, but has exited several times.
  * - `absent`: its node is lost, or a drain has stopped it.
+ * - `unknown`: the member may be healthy, but its node has not reported or its volume is busy.
  */
-export type Condition = 'up' | 'new' | 'crashing' | 'starting' | 'down' | 'absent' | 'stopped'
+export type Condition =
+  | 'up'
+  | 'new'
+  | 'crashing'
+  | 'starting'
+  | 'down'
+  | 'absent'
+  | 'stopped'
+  | 'unknown'
 
 export interface Member {
   readonly fnId: string
@@ -17,6 +26,8 @@ export interface Member {
   readonly volume: string | undefined
   readonly home: number | undefined
   readonly condition: Condition
+  /** A member that is down has a process if it only fails its health check. */
+  readonly hasProcess: boolean
   /** Undefined without a primary check. */
   readonly isPrimary: boolean | undefined
   /** `begun`: the rollout has stopped the old version. A failed rollout does not count. */
@@ -39,30 +50,43 @@ export function conditionOf(
   if (state === 'sleeping') return 'up'
   if (state === 'up') return isSettled && ageMs >= provenAfterMs ? 'up' : 'new'
   if (state === 'crashing' && running > 0) return 'crashing'
-  return state === 'unknown' || !isSettled ? 'starting' : 'down'
+  if (state === 'unknown' || (state === 'starting' && running > 0)) return 'unknown'
+  return isSettled ? 'down' : 'starting'
 }
 
 export function isRunning({ condition }: Member): boolean {
   return condition === 'up' || condition === 'new' || condition === 'crashing'
 }
 
+function mayBeRunning(member: Member): boolean {
+  return isRunning(member) || member.condition === 'unknown'
+}
+
 function isReturning({ condition }: Member): boolean {
-  return condition === 'starting' || condition === 'new'
+  return condition === 'starting' || condition === 'new' || condition === 'unknown'
 }
 
 /** `switch` ends the rollout without a start, so that the member's next start has the change. */
-export type Turn = 'go' | 'wait' | 'switch'
+export type Clearance = 'go' | 'wait' | 'switch'
 
 /** `members` includes `own`. `quietMs` is the time since the group's rollouts last took a step. */
-export function turnOf(own: Member, members: readonly Member[], quietMs: number): Turn {
+export function clearanceOf(own: Member, members: readonly Member[], quietMs: number): Clearance {
   if (own.rollout === 'begun') return 'go'
   const others = members.filter(one => one !== own)
   const { condition } = own
   if (condition === 'absent')
     return others.some(one => one.rollout && one.condition !== 'absent') ? 'wait' : 'switch'
   const isPatient = quietMs < rolloutMsMax
-  if (own.isMoving && isPatient) return 'wait'
-  if (condition === 'down' || condition === 'stopped' || !members.some(isRunning)) return 'switch'
+  if ((own.isMoving || condition === 'unknown') && isPatient) return 'wait'
+  // Another member's restart can cost the quorum, which makes a sound member look down.
+  const isAlive = own.hasProcess || condition === 'unknown'
+  if (isAlive && others.some(one => one.rollout === 'begun')) return 'wait'
+  if (condition === 'unknown') {
+    const first = members.find(one => one.rollout && one.condition === 'unknown')
+    return first === own ? 'go' : 'wait'
+  }
+  if (condition === 'down' || condition === 'stopped' || !members.some(mayBeRunning))
+    return 'switch'
   if (condition === 'starting') return 'go'
   const goesFirst = (one: Member): boolean =>
     one.rollout === 'begun' ||
@@ -93,7 +117,7 @@ export function awaitedByDrain(
 
 /** The members that are restarting, and must be back before the volume closes for a moment. */
 export function awaitedByPause(members: readonly Member[], volume: string): Member[] {
-  const own = members.find(one => one.volume === volume && isRunning(one))
+  const own = members.find(one => one.volume === volume && mayBeRunning(one))
   if (own === undefined) return []
   // The names decide between two moves, which would otherwise wait for each other.
   const movesFirst = (one: Member): boolean =>
@@ -102,6 +126,25 @@ export function awaitedByPause(members: readonly Member[], volume: string): Memb
     one =>
       one.volume !== volume && (isReturning(one) || one.rollout === 'begun' || movesFirst(one)),
   )
+}
+
+/** The member on this volume that may have newer data than all others, if there is one. */
+export function irreplaceableOn(members: readonly Member[], volume: string): Member | undefined {
+  const isAlone = members.filter(isRunning).every(one => one.volume === volume)
+  return members.find(
+    one => one.volume === volume && (one.isPrimary || (isAlone && mayBeRunning(one))),
+  )
+}
+
+/** Moves the group's primary behind the last of its other members in `fns`. */
+export function withPrimaryLast<F extends { readonly id: string }>(
+  fns: readonly F[],
+  members: readonly Member[],
+): readonly F[] {
+  const memberOf = ({ id }: F): Member | undefined => members.find(({ fnId }) => fnId === id)
+  const primary = fns.find(fn => memberOf(fn)?.isPrimary)
+  if (primary === undefined) return fns
+  return fns.filter(fn => fn !== primary).toSpliced(fns.findLastIndex(memberOf), 0, primary)
 }
 
 /** Whether a volume that shares its node with other members is the one to leave, and may now. */

@@ -4,12 +4,20 @@ import { Serial } from '../../base/serial.ts'
 import { sleep } from '../../base/time/wait.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import { hasBegun } from '../../model/deploys/rollout.ts'
+import type { Fn } from '../../model/objects.ts'
 import { groupOfRoute } from '../../model/services/replica-groups.ts'
 import { hasVolume, volumeNameOf } from '../../model/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { WireService } from '../../wire/services.ts'
 import { rolloutMsMax } from '../decide.ts'
-import { awaitedByDrain, awaitedByPause, conditionOf, isRunning, type Member } from './decide.ts'
+import {
+  awaitedByDrain,
+  awaitedByPause,
+  conditionOf,
+  isRunning,
+  type Member,
+  withPrimaryLast,
+} from './decide.ts'
 
 export interface ReplicaGroupsDeps {
   readonly cluster: ClusterParts
@@ -55,7 +63,8 @@ export class ReplicaGroups {
         const service = own.find(({ type }) => type === 'web') ?? own[0]
         const ageMs = nowMs - Date.parse(service?.since ?? '')
         const condition = service ? conditionOf(service, ageMs, isAbsent) : 'up'
-        return { ...member, condition, isPrimary: service?.is_primary }
+        const hasProcess = (service?.running ?? 0) > 0
+        return { ...member, condition, hasProcess, isPrimary: service?.is_primary }
       })
     }
   }
@@ -69,7 +78,7 @@ export class ReplicaGroups {
   }
 
   /** Resolves when no other member of the groups of the volume's `users` is restarting. */
-  async waitForTurn(volume: string, users: readonly FnRoute[]): Promise<void> {
+  async waitForOthers(volume: string, users: readonly FnRoute[]): Promise<void> {
     if (this.routesWith(users).length === 0) return
     const { clock, readBarrier } = this.#deps.cluster
     for (const untilMs = clock.monotonicMs() + rolloutMsMax; clock.monotonicMs() < untilMs; ) {
@@ -84,6 +93,13 @@ export class ReplicaGroups {
     const groups = await this.#readEach([...this.#deps.cluster.store.routes.all()])
     const awaited = groups.flatMap(members => awaitedByDrain(members, one => one.home === node))
     return awaited.map(({ path }) => path)
+  }
+
+  /** A release command stops its member, so the primary's comes after those of the others. */
+  async orderReleases(appId: string, fns: readonly Fn[]): Promise<readonly Fn[]> {
+    if (fns.length < 2) return fns
+    const groups = await this.#readEach(this.#deps.cluster.store.routes.fnsOfApp(appId))
+    return groups.reduce(withPrimaryLast<Fn>, fns)
   }
 
   async findDown(appId: string): Promise<DownMembers> {
@@ -127,7 +143,7 @@ export class ReplicaGroups {
   }
 }
 
-interface StoredMember extends Omit<Member, 'condition' | 'isPrimary'> {
+interface StoredMember extends Omit<Member, 'condition' | 'hasProcess' | 'isPrimary'> {
   readonly isAbsent: boolean
   readonly rolloutId: string | undefined
 }

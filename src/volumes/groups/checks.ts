@@ -2,7 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { isRunning } from '../../rollout/groups/decide.ts'
+import { irreplaceableOn } from '../../rollout/groups/decide.ts'
 import type { NodeVolumes } from '../node-volumes.ts'
 import { replaceHint } from './warnings.ts'
 
@@ -45,16 +45,14 @@ export async function planReplacement(
   const { placement, view, users, deps } = service
   if (placement.groupOf(name) === undefined)
     throw refusal(`${name} is in no replica group, so nothing would fill an empty volume`)
+  await placement.waitForOthers(name)
   if (!(await hasOtherCopy(service, name, problemOf))) {
-    throw refusal(
-      `no other member has a volume from which ${name} could be filled; repair a node, or go on ` +
-        `from the last snapshot: fnd volumes move ${shellWord(name)} <node> --force`,
-    )
+    const remedy = (await problemOf(name))
+      ? `repair a node, or go on from the last snapshot: fnd volumes move ${shellWord(name)} <node> --force`
+      : 'first bring another member up'
+    throw refusal(`no other member has a volume from which ${name} could be filled; ${remedy}`)
   }
-  await placement.waitForTurn(name)
-  const running = (await deps.groups.read(users.members.of(name))).filter(isRunning)
-  const isAlone = running.every(one => one.volume === name)
-  const needed = running.find(one => one.volume === name && (isAlone || one.isPrimary))
+  const needed = irreplaceableOn(await deps.groups.read(users.members.of(name)), name)
   if (needed !== undefined) {
     const role = needed.isPrimary ? 'the primary' : 'the only member that runs'
     const remedy = `to replace it all the same, first run: fnd stop ${shellWord(needed.path)}`
@@ -71,11 +69,12 @@ export async function planReplacement(
 type ProblemOf = (name: string) => Promise<string | undefined>
 
 async function hasOtherCopy(
-  { placement }: NodeVolumes,
+  { placement, view }: NodeVolumes,
   name: string,
   problemOf: ProblemOf,
 ): Promise<boolean> {
-  return (await Promise.all(placement.apartFrom(name).map(problemOf))).includes(undefined)
+  const copies = placement.apartFrom(name).filter(one => !view.get(one)?.isEmptied)
+  return (await Promise.all(copies.map(problemOf))).includes(undefined)
 }
 
 function refusal(detail: string): FndError {

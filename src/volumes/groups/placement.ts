@@ -50,8 +50,11 @@ export class GroupPlacement implements VolumeGroups {
     return [...new Set(volumes)].filter(one => one !== name)
   }
 
-  waitForTurn(name: string): Promise<void> {
-    return this.#deps.groups.waitForTurn(name, this.#users.members.of(name))
+  waitForOthers(name: string, only?: readonly string[]): Promise<void> {
+    const stopping = this.#users.members
+      .of(name)
+      .filter(({ fn }) => only?.includes(fn.name) ?? true)
+    return this.#deps.groups.waitForOthers(name, stopping)
   }
 
   /** The nodes that could have the volume, the best first. Its home may be one of them. */
@@ -76,7 +79,7 @@ export class GroupPlacement implements VolumeGroups {
     const { id, name, home } = found
     const view = this.#view()
     const { step: likely } = this.#plan(found)
-    if (likely === undefined) return
+    if (likely === undefined && !found.isEmptied) return
     if (likely === 'unpark') return view.change(found, { do: 'unpark' })
     const nowMs = cluster.clock.monotonicMs()
     const attempts = this.#attempts.get(id) ?? {
@@ -86,6 +89,8 @@ export class GroupPlacement implements VolumeGroups {
     }
     if (nowMs - attempts.checkedMs < checkEveryMs) return
     this.#attempts.set(id, Object.assign(attempts, { checkedMs: nowMs }))
+    if (await this.#isRefilled(found)) return view.change(found, { do: 'refilled' })
+    if (likely === undefined) return
     const fitting = await this.#users.fittingNodes(name)
     if (this.#plan(found, fitting).step === undefined) return
     await groups.decide(this.#users.members.of(name), async members => {
@@ -102,9 +107,20 @@ export class GroupPlacement implements VolumeGroups {
     })
   }
 
-  /** For a forced drain: stops the node's members, whatever state the others are in. */
-  async parkAll(node: number): Promise<void> {
-    await this.#changeAll(node, volume => this.#view().change(volume, { do: 'park' }))
+  async #isRefilled({ name, phase, isEmptied }: Volume): Promise<boolean> {
+    if (!isEmptied || phase !== 'open') return false
+    const members = await this.#deps.groups.read(this.#users.members.of(name))
+    return members.some(one => one.volume === name && one.condition === 'up' && one.hasProcess)
+  }
+
+  /** For a forced drain: moves or stops the node's members, whatever state the others are in. */
+  async forceDrain(node: number): Promise<void> {
+    await this.#deps.cluster.readBarrier.linearize()
+    await this.#changeAll(node, async volume => {
+      const { step, to = 0 } = this.#plan(volume, await this.#users.fittingNodes(volume.name))
+      if (step === 'park') await this.#view().change(volume, { do: 'park' })
+      if (step === 'leave') await this.#view().change(volume, { do: 'move', to })
+    })
   }
 
   /** For a node that leaves: moves its members, beside others if no node is free. */

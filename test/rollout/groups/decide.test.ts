@@ -4,9 +4,11 @@ import {
   awaitedByDrain,
   awaitedByPause,
   type Condition,
+  clearanceOf,
+  conditionOf,
+  irreplaceableOn,
   type Member,
   maySpread,
-  turnOf,
 } from '../../../src/rollout/groups/decide.ts'
 import { memberStep } from '../../../src/volumes/groups/decide.ts'
 
@@ -20,6 +22,7 @@ function groupOf(text: string): Member[] {
     condition: words.split(' ')[0] as Condition,
     isPrimary: /primary|standby/.test(text) ? words.includes('primary') : undefined,
     rollout: (['waiting', 'begun'] as const).find(one => words.includes(one)),
+    hasProcess: /^(up|new|crashing)|unhealthy/.test(words),
     isMoving: words.includes('moving'),
   }))
 }
@@ -27,6 +30,14 @@ function groupOf(text: string): Member[] {
 test.each([
   ['up waiting primary, up waiting, up waiting', 0, 'wait go wait'],
   ['up waiting, starting begun', 1e7, 'wait go'],
+  ['unknown waiting, starting begun, up waiting', 0, 'wait go wait'],
+  ['unknown waiting, starting begun', 1e7, 'wait go'],
+  ['unknown waiting, unknown waiting', 0, 'wait wait'],
+  ['unknown waiting, unknown waiting, up waiting', 1e7, 'go wait wait'],
+  ['up waiting, unknown', 0, 'wait'],
+  ['starting waiting, unknown', 0, 'go'],
+  ['starting begun, down unhealthy waiting, down waiting', 0, 'go wait switch'],
+  ['down unhealthy waiting, down unhealthy waiting', 0, 'switch switch'],
   ['up waiting, new', 0, 'wait'],
   ['up waiting, up moving', 0, 'wait'],
   ['up waiting, starting', 0, 'wait'],
@@ -40,10 +51,10 @@ test.each([
   ['starting waiting, starting waiting, down waiting', 0, 'switch switch switch'],
   ['up waiting standby, up waiting', 0, 'wait wait'],
   ['up waiting standby, up waiting', 20_000, 'go wait'],
-])('turns of "%s" after %d ms: %s', (text, quietMs, turns) => {
+])('clearances of "%s" after %d ms: %s', (text, quietMs, expected) => {
   const members = groupOf(text)
-  const found = members.filter(one => one.rollout).map(one => turnOf(one, members, quietMs))
-  expect(found.join(' ')).toBe(turns)
+  const found = members.filter(one => one.rollout).map(one => clearanceOf(one, members, quietMs))
+  expect(found.join(' ')).toBe(expected)
 })
 
 test.each([
@@ -59,6 +70,27 @@ test.each([
 test('one of two moves goes first, and neither waits for a member that is down', () => {
   const members = groupOf('up moving, up moving, down')
   expect(['m0', 'm1'].map(name => awaitedByPause(members, name).length)).toEqual([0, 1])
+})
+
+test.each([
+  ['unknown', 0, 'unknown'],
+  ['starting', 1, 'unknown'],
+  ['starting', 0, 'starting'],
+] as const)('the state %s with %d running is the condition %s', (state, running, condition) => {
+  expect(conditionOf({ state, running, is_settled: state === 'unknown' }, 0, false)).toBe(condition)
+})
+
+test.each(['unknown, starting', 'up, unknown'])('a pause of the first of "%s" waits', text => {
+  expect(awaitedByPause(groupOf(text), 'm0')).toHaveLength(1)
+})
+
+test.each([
+  ['down unhealthy primary, up', true],
+  ['unknown, down', true],
+  ['up, up primary', false],
+  ['stopped, stopped', false],
+])('the first of "%s" is irreplaceable: %p', (text, expected) => {
+  expect(irreplaceableOn(groupOf(text), 'm0') !== undefined).toBe(expected)
 })
 
 test('a standby leaves a shared node, and only while all members are up', () => {

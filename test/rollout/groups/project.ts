@@ -111,6 +111,6 @@ export class GroupProject extends Workspace {
 }
 
 /** The events of members that restart one after the other. */
-export function inTurn(...names: string[]): string[] {
+export function oneByOne(...names: string[]): string[] {
   return names.flatMap(name => [`stop ${name}`, `start ${name}`])
 }

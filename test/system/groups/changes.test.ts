@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { Fnd } from '../../e2e/fnd.ts'
-import { GroupProject, inTurn } from '../../rollout/groups/project.ts'
+import { GroupProject, oneByOne } from '../../rollout/groups/project.ts'
 
 test('every kind of change takes one member at a time, and stops at one that fails', async () => {
   await using fnd = new Fnd()
@@ -17,7 +17,7 @@ test('every kind of change takes one member at a time, and stops at one that fai
     'secrets set shop KEY',
   ]) {
     await user.ok(line, { stdin: 'value' })
-    expect(user.takeEvents(), line).toEqual(inTurn('db2', 'db1'))
+    expect(user.takeEvents(), line).toEqual(oneByOne('db2', 'db1'))
   }
   for (const mode of ['broken', 'short-lived']) {
     user.describe({ count: 2, mode })
@@ -51,7 +51,7 @@ test('a member that is down is a warning, and a deploy repairs a group that is d
   user.describe({ mode: 'newer' })
   for (const line of ['deploy --prune', 'restart shop']) {
     expect(await user.says(line)).toContain('warning: shop/db3 is down')
-    expect(user.takeEvents()).toEqual(inTurn('db2', 'db1'))
+    expect(user.takeEvents()).toEqual(oneByOne('db2', 'db1'))
   }
   await user.fails('restart shop/db3')
 }, 400_000)

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
-import { GroupProject, inTurn } from '../../rollout/groups/project.ts'
+import { GroupProject, oneByOne } from '../../rollout/groups/project.ts'
 import { until } from '../../until.ts'
 
 /** A busy machine must not cause an election in the middle of a command. */
@@ -70,7 +70,7 @@ test('a lost member fails no deploy, uses no snapshot, and can be replaced', asy
   user.describe({ settings, mode: 'newer', word: 'two' })
   expect(await user.says('deploy')).toContain(`warning: shop/${third} is down`)
   await failoverDue
-  expect(user.takeEvents()).toEqual(inTurn(second, first))
+  expect(user.takeEvents()).toEqual(oneByOne(second, first))
 
   const replace = `volumes replace shop/${third}`
   expect(await user.fails('volumes move-all 3 1 --force --yes')).toContain(`fnd ${replace}`)
@@ -102,10 +102,10 @@ test('services without volumes become members, and spread in turn when nodes joi
   user.takeEvents()
   user.describe({ settings: { volumes: undefined } })
   await user.ok('deploy')
-  expect(user.takeEvents()).toEqual(inTurn('db2', 'db3', 'db1'))
+  expect(user.takeEvents()).toEqual(oneByOne('db2', 'db3', 'db1'))
   for (const node of cluster.nodes.slice(1)) await node.start()
   await untilSpread(user)
-  expect([inTurn('db2', 'db3'), inTurn('db3', 'db2')]).toContainEqual(user.takeEvents())
+  expect([oneByOne('db2', 'db3'), oneByOne('db3', 'db2')]).toContainEqual(user.takeEvents())
   expect(await user.warning('replicas-share-node')).toBeUndefined()
 
   await user.ok('backup saved')

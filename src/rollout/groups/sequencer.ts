@@ -6,7 +6,7 @@ import { hasBegun, type Rollout } from '../../model/deploys/rollout.ts'
 import type { RolloutDecision } from '../../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { StandbyReport } from '../standbys.ts'
-import { type Member, provenAfterMs, turnOf } from './decide.ts'
+import { clearanceOf, type Member, provenAfterMs } from './decide.ts'
 import { groupKeyOf, type ReplicaGroups } from './replica-groups.ts'
 
 export interface MemberRollout {
@@ -38,7 +38,7 @@ interface Trial {
 /** Each decision sends the primary checks, so they are rarer than the coordinator's rounds. */
 const pauseMs = 200
 
-export class GroupTurns {
+export class GroupSequencer {
   readonly #groups: Pick<ReplicaGroups, 'decide' | 'routesWith'>
   readonly #nowMs: () => number
   readonly #progress = new Map<string, Progress>()
@@ -106,9 +106,9 @@ export class GroupTurns {
   ): RolloutDecision | undefined {
     const subject = { fnId: one.route.fn.id, id: one.rollout.id }
     const own = members.find(({ fnId }) => fnId === subject.fnId)
-    const turn = own ? turnOf(own, members, this.#nowMs() - steppedMs) : 'wait'
-    if (turn === 'wait') return void one.restartClock()
-    if (turn === 'switch') return { type: 'rollout.finish', ...subject }
+    const clearance = own ? clearanceOf(own, members, this.#nowMs() - steppedMs) : 'wait'
+    if (clearance === 'wait') return void one.restartClock()
+    if (clearance === 'switch') return { type: 'rollout.finish', ...subject }
     const trial = trials.get(trialKeyOf(one))
     if (trial === undefined || one.decision?.type === 'rollout.fail') return one.decision
     if (trial.hasExited) {
