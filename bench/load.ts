@@ -6,8 +6,7 @@
 import type { Socket } from 'bun'
 
 export type Target =
-  | { readonly unix: string }
-  | { readonly hostname: string; readonly port: number }
+  { readonly unix: string } | { readonly hostname: string; readonly port: number }
 
 export interface Load {
   readonly target: Target

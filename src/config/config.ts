@@ -251,8 +251,7 @@ export interface ClientFlags {
 }
 
 export type ClientConfigResult =
-  | { readonly ok: true; readonly config: ClientConfig }
-  | InvalidConfig
+  { readonly ok: true; readonly config: ClientConfig } | InvalidConfig
 
 /** The flags and variables of commands that talk to a server. contexts.ts adds the context. */
 export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResult {

@@ -5,15 +5,7 @@ import { checkedClaim, claimNames } from './claims.ts'
 import { type Caller, type ForwardedHeaders, forwardedNames } from './forwarded.ts'
 
 type Special =
-  | 'forwarded'
-  | 'claim'
-  | 'te'
-  | 'length'
-  | 'coding'
-  | 'kind'
-  | 'hop'
-  | 'explain'
-  | 'credential'
+  'forwarded' | 'claim' | 'te' | 'length' | 'coding' | 'kind' | 'hop' | 'explain' | 'credential'
 
 const special: ReadonlyMap<string, Special> = new Map([
   ...hopByHopNames.map(name => [name, 'hop'] as const),

@@ -15,11 +15,7 @@ export interface ParsedResponseHead {
 }
 
 export type HeadError =
-  | 'bad-status-line'
-  | 'bad-header'
-  | 'bad-length'
-  | 'bad-framing'
-  | 'too-many-headers'
+  'bad-status-line' | 'bad-header' | 'bad-length' | 'bad-framing' | 'too-many-headers'
 
 /**
  * Processing a response's headers takes quadratic time: 70,000 of them, which fit a head of 1 MiB,

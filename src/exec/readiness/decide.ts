@@ -42,8 +42,7 @@ type Wait =
   | { readonly do: 'wait-for-health' | 'wait-until-settled' }
 
 export type Step =
-  | Wait
-  | { readonly do: 'probe-briefly' | 'probe' | 'look-for-http-port' | 'fail-without-http' }
+  Wait | { readonly do: 'probe-briefly' | 'probe' | 'look-for-http-port' | 'fail-without-http' }
 
 export interface Admission {
   readonly do: 'serve'

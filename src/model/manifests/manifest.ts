@@ -6,11 +6,7 @@ import type { SiteManifest } from './site.ts'
 
 /** `fnd.json` at the root of a bundle: what to run and how. */
 export type BundleManifest =
-  | Manifest
-  | ServiceManifest
-  | SiteManifest
-  | ImageManifest
-  | FilesManifest
+  Manifest | ServiceManifest | SiteManifest | ImageManifest | FilesManifest
 
 /** Services and sites are whole directories: they are stored by file, and have their own paths. */
 export function isWholeApp(

@@ -10,14 +10,7 @@ import { rolloutMsMax } from '../decide.ts'
  * - `unknown`: the member may be healthy, but its node has not reported or its volume is busy.
  */
 export type Condition =
-  | 'up'
-  | 'new'
-  | 'crashing'
-  | 'starting'
-  | 'down'
-  | 'absent'
-  | 'stopped'
-  | 'unknown'
+  'up' | 'new' | 'crashing' | 'starting' | 'down' | 'absent' | 'stopped' | 'unknown'
 
 export interface Member {
   readonly fnId: string

@@ -11,8 +11,7 @@ import type { BuildFlags } from '../flags/code-options.ts'
 
 /** Only the place of the value is known. The build tool reads it from there. */
 export type BuildSecret =
-  | { readonly id: string; readonly env: string }
-  | { readonly id: string; readonly src: string }
+  { readonly id: string; readonly env: string } | { readonly id: string; readonly src: string }
 
 export interface BuildInputs {
   readonly args: Readonly<Record<string, string>>
