@@ -62,8 +62,16 @@ function isReturning({ condition }: Member): boolean {
 /** `switch` ends the rollout without a start, so that the member's next start has the change. */
 export type Clearance = 'go' | 'wait' | 'switch'
 
-/** `members` includes `own`. `quietMs` is the time since the group's rollouts last took a step. */
-export function clearanceOf(own: Member, members: readonly Member[], quietMs: number): Clearance {
+/**
+ * `members` includes `own`. `quietMs` is the time since the group's rollouts last took a step.
+ * `hasRun` says whether `own` has run since the change was stored.
+ */
+export function clearanceOf(
+  own: Member,
+  members: readonly Member[],
+  quietMs: number,
+  hasRun = false,
+): Clearance {
   if (own.rollout === 'begun') return 'go'
   const others = members.filter(one => one !== own)
   const { condition } = own
@@ -71,8 +79,8 @@ export function clearanceOf(own: Member, members: readonly Member[], quietMs: nu
     return others.some(one => one.rollout && one.condition !== 'absent') ? 'wait' : 'switch'
   const isPatient = quietMs < rolloutMsMax
   if ((own.isMoving || condition === 'unknown') && isPatient) return 'wait'
-  // Another member's restart can cost the quorum, which makes a sound member look down.
-  const isAlive = own.hasProcess || condition === 'unknown'
+  // Another member's restart can cost the quorum, which makes a sound member fail or exit.
+  const isAlive = own.hasProcess || hasRun || condition === 'unknown'
   if (isAlive && others.some(one => one.rollout === 'begun')) return 'wait'
   if (condition === 'unknown') {
     const first = members.find(one => one.rollout && one.condition === 'unknown')

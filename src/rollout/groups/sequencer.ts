@@ -6,7 +6,7 @@ import { hasBegun, type Rollout } from '../../model/deploys/rollout.ts'
 import type { RolloutDecision } from '../../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { StandbyReport } from '../standbys.ts'
-import { clearanceOf, type Member, provenAfterMs } from './decide.ts'
+import { clearanceOf, isRunning, type Member, provenAfterMs } from './decide.ts'
 import { groupKeyOf, type ReplicaGroups } from './replica-groups.ts'
 
 export interface MemberRollout {
@@ -27,6 +27,8 @@ interface Progress {
   steppedMs: number
   /** By `trialKeyOf`: the new versions that have been ready, and must now stay up. */
   readonly trials: Map<string, Trial>
+  /** The function ids of the members that have run since the change was stored. */
+  readonly haveRun: Set<string>
 }
 
 interface Trial {
@@ -63,6 +65,7 @@ export class GroupSequencer {
         decidedMs: -Infinity,
         steppedMs: nowMs,
         trials: new Map(),
+        haveRun: new Set(),
       }
       this.#progress.set(key, progress)
       for (const one of rollouts) watchTrial(progress, one, nowMs)
@@ -87,6 +90,7 @@ export class GroupSequencer {
     const isComplete = rollouts.length === members.filter(one => one.rollout).length
     // The next round has the reports for a change that has come in between.
     if (!isComplete || !rollouts.every(({ route }) => current.includes(route))) return
+    for (const one of members) if (isRunning(one)) progress.haveRun.add(one.fnId)
     const steps = rollouts.flatMap(one => {
       const decision = this.#decisionFor(one, members, progress)
       return decision ? { one, decision } : []
@@ -102,11 +106,12 @@ export class GroupSequencer {
   #decisionFor(
     one: MemberRollout,
     members: readonly Member[],
-    { steppedMs, trials }: Progress,
+    { steppedMs, trials, haveRun }: Progress,
   ): RolloutDecision | undefined {
     const subject = { fnId: one.route.fn.id, id: one.rollout.id }
     const own = members.find(({ fnId }) => fnId === subject.fnId)
-    const clearance = own ? clearanceOf(own, members, this.#nowMs() - steppedMs) : 'wait'
+    const quietMs = this.#nowMs() - steppedMs
+    const clearance = own ? clearanceOf(own, members, quietMs, haveRun.has(own.fnId)) : 'wait'
     if (clearance === 'wait') return void one.restartClock()
     if (clearance === 'switch') return { type: 'rollout.finish', ...subject }
     const trial = trials.get(trialKeyOf(one))
