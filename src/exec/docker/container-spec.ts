@@ -111,6 +111,19 @@ function containerName(containerId: string): string {
   return `fnd-${containerId.toLowerCase()}`
 }
 
+/**
+ * The name that `docker ps` shows. `createOptions` keeps the name of earlier releases, because its
+ * hash decides on an adoption. The last characters of an id are a counter with a random start.
+ */
+export function readableNameOf({ spec, env, containerId }: ContainerPlan): string {
+  const suffix = containerId.replace(/^\w{18}(?=\w{8})/, '')
+  return ['fnd', spec.appName, spec.fnName, env.FND_PROCESS, suffix]
+    .filter(part => part !== undefined)
+    .join('-')
+    .replace(/[^\w.-]/g, '-')
+    .toLowerCase()
+}
+
 /** The labels of every container of this node: fnd's own and the operator's. */
 export function labelsOf(
   nodeId: string,

@@ -13,6 +13,7 @@ import { resolvesWithin, withTimeout } from '../../base/time/wait.ts'
 import type { Exit, OutputSink } from '../driver.ts'
 import { signalName } from '../process/child.ts'
 import type { HeldFiles } from '../service/held-files.ts'
+import { CgroupFreezer } from './cgroup-freezer.ts'
 import type { ServicePlan } from './container-spec.ts'
 import { DockerError, type Engine } from './engine.ts'
 import { isOperational, isUnavailable, reachesDaemon } from './failures.ts'
@@ -106,6 +107,7 @@ export class Container {
     this.removed = promise
     this.#settle = resolve
     const target: FreezerTarget = {
+      cgroup: new CgroupFreezer(this),
       request: (act, timeoutMs) => this.#request(act, timeoutMs),
       isPausedNow: async () => {
         const state = await this.#stateNow()
@@ -158,7 +160,7 @@ export class Container {
   async attachToRunning(isPaused: boolean): Promise<void> {
     this.#hasStarted = true
     this.#freezer.isPaused = isPaused
-    if (isPaused) await this.resume()
+    if (isPaused) await this.fetchPid().then(() => this.resume())
     await this.#attach()
     // The stream of a container that has just exited would stay open.
     const state = await this.#stateNow()
@@ -358,7 +360,7 @@ export class Container {
     return thaw
   }
 
-  get freezer(): Pick<Freezer, 'requests' | 'turns'> {
+  get freezer(): Pick<Freezer, 'requests' | 'turns' | 'onOutage'> {
     return this.#freezer
   }
 

@@ -2,13 +2,16 @@
 
 import type { Container as Handle } from 'dockerode'
 import { FndError, ignoreOperational } from '../../base/errors.ts'
+import { every } from '../../base/faults.ts'
 import { Serial } from '../../base/serial.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { resolvesWithin } from '../../base/time/wait.ts'
+import type { CgroupFreezer } from './cgroup-freezer.ts'
 import { DockerError } from './engine.ts'
 import { isUnavailable } from './failures.ts'
 
 export interface FreezerTarget {
+  readonly cgroup: Pick<CgroupFreezer, 'isThawed' | 'set'>
   /** Rejects with `FndError` or `DockerError`. */
   request(act: (handle: Handle) => Promise<unknown>, timeoutMs: number): Promise<unknown>
   /** Undefined while the daemon does not respond. */
@@ -23,6 +26,8 @@ const responseMsMax = 5000
 const lateResponseMsMax = 600_000
 const retryMs = 200
 const refusalsMax = 3
+/** How long the daemon gets to resume a container, before fnd thaws its cgroup. */
+const thawAfterMs = 1000
 
 /** Its methods reject with `FndError`. */
 export class Freezer {
@@ -32,10 +37,14 @@ export class Freezer {
   requests = 0
   /** Docker deadlocks if a container is paused while a command starts in it, so they take turns. */
   readonly turns = new Serial()
+  /** Receives the reason why the container stays frozen, and undefined once it runs again. */
+  onOutage: ((reason: string | undefined) => void) | undefined
   readonly #target: FreezerTarget
   readonly #isDisposable: boolean
   /** Set until the daemon has confirmed that a container that is not disposable runs again. */
   #resuming: Promise<void> | undefined
+  #thawAtMs = 0
+  #isStuck = false
 
   constructor(target: FreezerTarget, isDisposable: boolean) {
     this.#target = target
@@ -79,16 +88,38 @@ export class Freezer {
 
   #resumeAfter(pausing?: Promise<void>): Promise<void> {
     this.isPaused = true
-    this.#resuming ??= Promise.allSettled([pausing])
-      .then(() => this.#resumeUntilRunning())
-      .finally(() => {
-        this.#resuming = undefined
-      })
+    this.#resuming ??= this.#resumeWithWatchdog(pausing).finally(() => {
+      this.#resuming = undefined
+    })
     return this.#resuming
   }
 
+  /**
+   * A `docker exec` that starts during the pause is frozen while the daemon holds a lock for it, and
+   * the daemon then never executes the resume. Only thawing the cgroup ends that deadlock.
+   */
+  async #resumeWithWatchdog(pausing: Promise<void> | undefined): Promise<void> {
+    const { cgroup } = this.#target
+    const startMs = performance.now()
+    this.#thawAtMs = startMs + thawAfterMs
+    using _ = every(systemClock, 'thawing a container', retryMs, () => {
+      const nowMs = performance.now()
+      if (nowMs < this.#thawAtMs) return
+      const isThawed = cgroup.isThawed || cgroup.set('thawed')
+      this.#reportStuck(!isThawed && nowMs - startMs >= responseMsMax)
+    })
+    try {
+      await Promise.allSettled([pausing])
+      await this.#resumeUntilRunning()
+    } finally {
+      this.#reportStuck(false)
+    }
+  }
+
   async #resumeUntilRunning(): Promise<void> {
+    const { cgroup } = this.#target
     let refusals = 0
+    let patienceMs = thawAfterMs
     while (!this.#target.isOver()) {
       try {
         await this.#change(handle => handle.unpause())
@@ -99,12 +130,26 @@ export class Freezer {
         const isPaused = await this.#target.isPausedNow()
         this.isPaused = isPaused ?? true
         if (!this.isPaused) return
-        if (isPaused && !isUnavailable(cause)) refusals += 1
+        const isRefused = isPaused === true && !isUnavailable(cause)
+        // runc refuses to resume a thawed cgroup, and the daemon then still counts it as paused.
+        if (isRefused && cgroup.isThawed && cgroup.set('frozen')) {
+          // A daemon that is only slow must get its resume done before the next thaw.
+          patienceMs *= 2
+          this.#thawAtMs = performance.now() + patienceMs
+          continue
+        }
+        if (isRefused) refusals += 1
       }
-      // It would stay frozen for good, and could not even handle its stop signal.
+      // The container would stay frozen for good, and could not even handle its stop signal.
       if (refusals === refusalsMax) return void this.#target.remove()
       await Bun.sleep(retryMs)
     }
+  }
+
+  #reportStuck(isStuck: boolean): void {
+    if (isStuck === this.#isStuck) return
+    this.#isStuck = isStuck
+    this.onOutage?.(isStuck ? 'it is frozen, and the Docker daemon does not resume it' : undefined)
   }
 
   async #change(act: (handle: Handle) => Promise<unknown>): Promise<void> {

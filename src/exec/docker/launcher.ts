@@ -20,6 +20,7 @@ import {
   labelsOf,
   nodeLabel,
   overrideDefaults,
+  readableNameOf,
   type ServicePlan,
 } from './container-spec.ts'
 import { DockerError } from './engine.ts'
@@ -233,6 +234,7 @@ export class ContainerLauncher {
     } finally {
       void container.removed.then(() => this.#forget(containerId, network, weight))
     }
+    survivor.rename(readableNameOf({ ...plan, containerId: survivor.instanceId }))
     survivor.redirectOutput({ output: (_, ...rest) => output.output(instanceId, ...rest) })
     this.#specs.set(container, spec)
     weight?.attach(container)
@@ -263,6 +265,9 @@ export class ContainerLauncher {
       const options = label ? withServiceLabel(plan, label) : createOptions(plan)
       // It is not among the options that decide on an adoption, because 0.6.0 did not set it.
       options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
+      // The daemon's own runs of a HEALTHCHECK could meet the pause of a snapshot; see `Freezer`.
+      if (spec.mount !== undefined) options.Healthcheck = { Test: ['NONE'] }
+      options.name = readableNameOf(plan)
       options.HostConfig = overrideDefaults(await engine.facts(), options.HostConfig)
       if (service?.limits)
         options.HostConfig = withServiceLimits(options.HostConfig, service.limits)

@@ -79,7 +79,8 @@ function readText(pid: number | undefined, controller: string, file: string): st
   return dir && readIfPresent(`${dir}/${file}`)
 }
 
-function cgroupOf(pid: number | undefined, controller: string): string | undefined {
+/** The directory of the container's cgroup for that controller. */
+export function cgroupOf(pid: number | undefined, controller: string): string | undefined {
   if (pid === undefined || pid === 0) return undefined
   const groups = readIfPresent(`/proc/${pid}/cgroup`)?.split('\n') ?? []
   const own = groups

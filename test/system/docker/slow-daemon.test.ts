@@ -81,6 +81,34 @@ test.each(['pause', 'unpause'])('a stall at the %s of a snapshot kills nothing',
   expect(await work.get('/t/shop/db/history')).toBe('started\n')
 })
 
+test('a database runs on while the daemon stalls at its resume', async () => {
+  await using node = await nodeWithDatabase()
+  const frozen = node.tap.freezeAt('unpause')
+  const snapshot = node.work.run('volumes snapshot shop/db')
+  await frozen
+  expect(await node.work.get('/t/shop/db/history')).toBe('started\n')
+  daemon.thaw()
+  await snapshot
+})
+
+test('snapshots that meet a docker exec leave the database running', async () => {
+  await using node = await nodeWithDatabase()
+  const { work } = node
+  const id = (await $`docker -H ${daemon.host} ps -q --filter volume=/data`.text()).trim()
+  const write = () => $`docker -H ${daemon.host} exec ${id} sh -c 'echo x >> /data/rows'`.quiet()
+  let isOver = false
+  const writers = [1, 2].map(async () => {
+    while (!isOver) await write().nothrow()
+  })
+  // About every third pause meets the start of a command.
+  for (let round = 0; round < 12; round++) await work.run('volumes snapshot shop/db')
+  isOver = true
+  await Promise.all(writers)
+  await until(async () => (await write().nothrow()).exitCode === 0, 'it is resumed', longMs)
+  await work.ok('volumes snapshot shop/db')
+  expect(await work.get('/t/shop/db/history')).toBe('started\n')
+})
+
 test('a stall at the stop signal does not delay it for long', async () => {
   await using node = await nodeWithDatabase()
   const { work, tap, history } = node

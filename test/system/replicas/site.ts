@@ -25,10 +25,7 @@ export interface Member {
 export type Roles = Readonly<Record<'leader' | 'sync_standby' | 'replica', Member>>
 
 export const waitMs = 300_000
-/**
- * Shell code for the pid of a member on the machine. The drill avoids `docker exec`, because a
- * container that is paused for a snapshot while that starts can stay frozen.
- */
+/** Shell code for the pid of a member on the machine. */
 export const memberPid = '$(pgrep -o -x etcd)'
 const bridge = 'switch'
 const root = join(import.meta.dir, '../../..')

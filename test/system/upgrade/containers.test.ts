@@ -33,6 +33,8 @@ test.each(['b939a12', 'a25ffae'])(
     }
     expect(await machine.run('curl -fsS http://127.0.0.1:8080/t/shop/db/history')).toBe('started')
     expect(await containers()).toBe(before)
+    const names = () => machine.run(`docker ps --format '{{.Names}}' | sort`)
+    await until(async () => /fnd-shop-cache-\w{8}\nfnd-shop-db-\w{8}$/.test(await names()), 'names')
 
     // This container's label is made inside the unit's mount namespace, and compared outside of it.
     await machine.run('fnd restart shop/cache')

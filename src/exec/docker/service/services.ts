@@ -74,6 +74,7 @@ export class ContainerServices {
       await replayCompletion(this.#deps, spec)
       const env = spec.service?.setsPort === false ? {} : { PORT: String(port) }
       process = await this.#start(spec, image, 'web', { id, env })
+      process.sandboxed.container.freezer.onOutage = spec.checkOwner?.reportOutage
       judged = watchForCompletion(this.#deps, spec, image, process.sandboxed)
       const endpoint = new ContainerEndpoint({
         hostname: process.sandboxed.hostname,

@@ -97,6 +97,12 @@ export class Survivor {
     return this.#stopping !== undefined
   }
 
+  /** Earlier releases named containers only by an id. Nothing depends on the name. */
+  rename(name: string): void {
+    if (this.#found.info.Name.replace(/^\//, '') === name) return
+    void this.container.requestIfRunning(handle => handle.rename({ name }))
+  }
+
   /** Resumes it if it is frozen, and logs its output. Rejects with `FndError` or `DockerError`. */
   async attach(): Promise<void> {
     const { engine, resumeLog } = this.#deps
