@@ -191,6 +191,8 @@ export interface MeasuredProcess {
   readonly released: Promise<Exit>
   /** The memory that the kernel cannot take back from it; undefined if unavailable. */
   heldBytes(): number | undefined
+  /** The CPU time of all its processes so far; undefined if unavailable. */
+  cpuMs?(): number | undefined
   /** A total that includes it and all other measured processes. Containers are in no total. */
   totalBytes?(): number
   /** Stops it, with `reason` as the `nodeMemory` of its exit. */

@@ -232,7 +232,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
       deployRecordsApi(admin),
       rolloutsApi(admin),
       networkApi(admin, deps.access.survey),
-      servicesApi(admin, cluster.nodeId, fnIds => deps.services.list(fnIds), exec.listStarts),
+      servicesApi(admin, cluster.nodeId, deps.services, exec.listStarts),
       secretsApi(admin),
       redisApi(admin),
       redisCommandsApi(admin),

@@ -20,6 +20,7 @@ import { type LocalDeps, LocalServices } from './local.ts'
 import { type NodeReport, reportMethod } from './report.ts'
 import { StartResults } from './start-results.ts'
 import { type Facts, type Goal, runningOf, stateOf, type VolumeOutage } from './state.ts'
+import { type ReadUsage, shareUsage } from './usage.ts'
 
 export interface ServiceStatesDeps extends LocalDeps {
   readonly processes: Pick<Processes, 'countsOf' | 'report'>
@@ -34,6 +35,7 @@ export class ServiceStates {
   readonly local: LocalServices
   readonly starts: StartResults
   readonly firstFailures: FirstFailures
+  readonly readUsage: ReadUsage
   readonly #deps: ServiceStatesDeps
   readonly #gather: (request: { index: number; fnIds: readonly string[] }) => Promise<Reports>
   /** The last result for each function. It dates a state whose start no node has recorded. */
@@ -45,6 +47,7 @@ export class ServiceStates {
     this.local = new LocalServices(deps)
     this.starts = new StartResults(cluster, deps.exec)
     this.firstFailures = new FirstFailures(cluster)
+    this.readUsage = shareUsage(cluster, () => deps.exec.runner.memory.meters())
     this.#gather = reportMethod.share(cluster, async ({ index, fnIds }) => {
       // A node that lags would describe the version from before a change.
       await cluster.readBarrier.atLeast(index)

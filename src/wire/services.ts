@@ -30,6 +30,21 @@ export const serviceSchema = () =>
   )
 export type WireService = Json<typeof serviceSchema>
 
+const usageSchema = () =>
+  t.Object(
+    {
+      app_id: t.String(),
+      fn_id: t.String(),
+      function: t.String({ description: '`app/name`' }),
+      type: t.String({ description: '`web`, the name of a worker type, `release` or `exec`.' }),
+      running: t.Number(),
+      memory_bytes: t.Number({ description: 'Without the cache of files.' }),
+      cpu_cores: t.Number({ description: '1 is one busy core.' }),
+    },
+    { title: 'ServiceUsage', description: 'What one process type uses in the whole cluster.' },
+  )
+export type WireServiceUsage = Json<typeof usageSchema>
+
 const startSchema = () =>
   t.Object(
     {
@@ -67,6 +82,15 @@ export const serviceRoutes = group({ tag: 'Functions', isReplicated: true, isCou
       { additionalProperties: true },
     ),
     response: json(() => t.Object({ items: t.Array(serviceSchema()) }), 'The worst comes first'),
+  },
+  'GET /fnd/v1/service-usage': {
+    summary: 'Measure the memory and CPU use of services and their workers',
+    description: 'It takes half a second, over which the CPU use is averaged.',
+    query: t.Object({ app_id: optional('Only this app') }, { additionalProperties: true }),
+    response: json(
+      () => t.Object({ items: t.Array(usageSchema()), missing_nodes: t.Array(t.Number()) }),
+      'The largest comes first',
+    ),
   },
   'GET /fnd/v1/starts': {
     summary: "List the starts of an app's services that are under way",

@@ -1,6 +1,7 @@
 /** The history and the spans of calls, on three nodes that export to a mock collector. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import type { WireHistory, WireTop } from '../../src/wire/history.ts'
+import { Workspace } from '../deploy/workspace.ts'
 import { binary, type Deployed, type Fnd, type FnFields } from '../e2e/fnd.ts'
 import { detach, enqueue, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
@@ -190,6 +191,24 @@ test('fnd top puts the failing function first, and counts a queue once', async (
   expect((await cli(node, 'fns', 'show', 'shop/bad')).stdout).toMatch(
     /\nlast hour +6 calls, 4 errors \(66%\), \d cold starts?\n +p50 .*\nlast day +6 calls/,
   )
+})
+
+test('fnd top shows what the processes of a service use, through any node', async () => {
+  using work = new Workspace(cluster.node(0), {
+    Procfile: 'web: node web.cjs\nspin: node spin.cjs',
+    'web.cjs': `require('node:http').createServer((_, out) => out.end()).listen(process.env.PORT)`,
+    'spin.cjs': 'const kept = Buffer.alloc(100e6, 1); for (;;) kept[0]++',
+  })
+  await work.ok('deploy . --app busy --name site --memory 512')
+  for (const node of cluster.nodes) {
+    const { items } = await node.api('GET', '/fnd/v1/service-usage')
+    expect(items[0]).toMatchObject({ function: 'busy/site', type: 'spin', running: 1 })
+    expect(items[0].memory_bytes).toBeWithin(100e6, 400e6)
+    expect(items[0].cpu_cores).toBeWithin(0.001, 2)
+  }
+  expect(await work.ok('top busy')).toMatch(/\nbusy\/site \(spin\) +1 +\d{3} MiB +\d+%/)
+  expect((await cluster.node(1).api('GET', '/fnd/v1/service-usage?app_id=other')).items).toEqual([])
+  await work.ok('apps rm busy --yes')
 })
 
 test('on a terminal, fnd top shows new calls', async () => {

@@ -151,6 +151,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'POST /fnd/v1/fns/:fn_id/stop': deploy(fn, 'fn.stop'),
   'POST /fnd/v1/fns/:fn_id/start': deploy(fn, 'fn.start'),
   'GET /fnd/v1/services': read(limitedByHandler),
+  'GET /fnd/v1/service-usage': read(limitedByHandler),
   'GET /fnd/v1/starts': read(limitedByHandler),
   'GET /fnd/v1/discards': read(limitedByHandler),
   'GET /fnd/v1/fns/:fn_id/route': read(fn),

@@ -4,6 +4,7 @@ import { finishedMarker, isFinished } from '../../model/services/finished.ts'
 import { stoppedMsOf, stoppedSetting } from '../../model/services/stopped.ts'
 import { restoringSetting } from '../../model/settings.ts'
 import type { ListStarts } from '../../rollout/waiting-starts.ts'
+import type { ReadUsage } from '../../uptime/usage.ts'
 import type { WireService } from '../../wire/services.ts'
 import { type AdminDeps, deletedResponse, requireFn } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -14,7 +15,7 @@ export type ListServices = (fnIds?: readonly string[]) => Promise<WireService[]>
 export function servicesApi(
   { state, guard, clock }: AdminDeps,
   nodeId: number,
-  list: ListServices,
+  services: { readonly list: ListServices; readonly readUsage: ReadUsage },
   listStarts: ListStarts,
 ): RouteHandlers {
   const store = async (request: Request, id: string, annotations: Record<string, string>) => {
@@ -25,8 +26,14 @@ export function servicesApi(
   return {
     'GET /fnd/v1/services': async ({ query, request }) => {
       const { appId } = guard.adminRequestOf(request)
-      const all = await list(query.fn_ids?.split(','))
+      const all = await services.list(query.fn_ids?.split(','))
       return jsonResponse({ items: all.filter(one => appId === undefined || one.app_id === appId) })
+    },
+    'GET /fnd/v1/service-usage': async ({ query, request }) => {
+      const { appId } = guard.adminRequestOf(request)
+      const { items, missing_nodes } = await services.readUsage(query.app_id ?? appId)
+      const visible = items.filter(one => appId === undefined || one.app_id === appId)
+      return jsonResponse({ items: visible, missing_nodes })
     },
     'GET /fnd/v1/starts': async ({ query, request }) => {
       const { appId } = guard.adminRequestOf(request)

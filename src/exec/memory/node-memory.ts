@@ -185,16 +185,16 @@ export class NodeMemory {
     this.#measuredMs = nowMs
     this.#budget.readHost()
     this.#functions.update(this.#deps.instances(), this.#hostGauge.mayHaveChanged(nowMs))
-    this.#budget.update(this.#meters(), this.#functions.sumMb, nowMs)
+    this.#budget.update(this.meters(), this.#functions.sumMb, nowMs)
   }
 
-  #meters(): Meter[] {
+  meters(): Meter[] {
     return [...this.#instances.values(), ...this.#processes.keys()]
   }
 
   #read(nowMs: number): void {
     this.#mustRead = false
-    for (const meter of this.#meters()) {
+    for (const meter of this.meters()) {
       const isLoading = meter.type !== 'web' && meter.isRunning && meter.startedMb === undefined
       if (isLoading && nowMs - meter.spawnedMs >= startMs) this.#markStarted(meter)
       else meter.read()
@@ -218,7 +218,7 @@ export class NodeMemory {
     this.#reportSupply()
     for (const meter of this.#instances.values()) if (meter.isRunning) meter.confirm()
     this.#relief.endWorkers(pool.wantedFromWorkersMb())
-    const growthMb = this.#meters().reduce(
+    const growthMb = this.meters().reduce(
       (sum, one) => sum + memoryLimitMbOf(one.spec) - one.chargeMb,
       0,
     )

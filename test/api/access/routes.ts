@@ -110,6 +110,7 @@ export const samples: readonly Sample[] = [
   ['POST /fnd/v1/fns/{fn}/stop', 'deploy app'],
   ['POST /fnd/v1/fns/{fn}/start', 'deploy app'],
   ['GET /fnd/v1/services', 'read any'],
+  ['GET /fnd/v1/service-usage', 'read any'],
   ['GET /fnd/v1/starts?app=shop', 'read any'],
   ['GET /fnd/v1/discards', 'read any'],
   ['GET /fnd/v1/fns/{fn}/route', 'read app'],

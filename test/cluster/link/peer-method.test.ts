@@ -35,7 +35,7 @@ const methodsSince: Readonly<Record<number, string>> = {
   9: 'node.network offsite.was-down service.start-result service.written',
   10: 'app.names port.found port.state volume.merge',
   11: `commands.running port.check-primary
-      app.starts deploy-lock.uses rollouts.stop-replaced service.first-failures
+      app.starts deploy-lock.uses rollouts.stop-replaced service.first-failures services.usage
       volume.snapshot-app volume.snapshot-together
       volume.claim-uploads volume.collect-uploads volume.written-upload`,
 }

@@ -1,6 +1,7 @@
 /** Formats the history for a terminal. Pure. */
 import { countOf } from '../../../base/format.ts'
 import type { WireFigures, WireRankedFn, WireTop } from '../../../wire/history.ts'
+import type { WireServiceUsage } from '../../../wire/services.ts'
 import { formatTable } from '../../output/table.ts'
 import { plainText } from '../../output/terminal-text.ts'
 
@@ -63,6 +64,17 @@ export function topText({ items, count, until }: WireTop, window: string): strin
   )
   const more = count > items.length ? [`and ${count - items.length} more`] : []
   return [table, ...more, ...exceptionLines(items)].join('\n')
+}
+
+export function usageLines(items: readonly WireServiceUsage[]): string[] {
+  if (items.length === 0) return []
+  const rows = items.map(one => [
+    one.type === 'web' ? one.function : `${one.function} (${one.type})`,
+    String(one.running),
+    `${Math.round(one.memory_bytes / 2 ** 20)} MiB`,
+    `${Math.round(one.cpu_cores * 100)}%`,
+  ])
+  return ['', ...formatTable(['SERVICE', 'RUNNING', 'MEMORY', 'CPU'], rows).split('\n')]
 }
 
 /** Those of the worst functions stand below the table, where a narrow terminal shows them. */

@@ -2,7 +2,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { isTrouble } from '../../../model/services/state.ts'
 import type { QueryOf } from '../../../wire/client.ts'
 import type { WireTop } from '../../../wire/history.ts'
-import type { WireService } from '../../../wire/services.ts'
+import type { WireService, WireServiceUsage } from '../../../wire/services.ts'
 import type { FndClient } from '../../client.ts'
 import { wholeNumber } from '../../flags/options.ts'
 import { requireApp } from '../../objects.ts'
@@ -10,7 +10,7 @@ import { troubleLines } from '../../output/service-text.ts'
 import { plainText } from '../../output/terminal-text.ts'
 import { listServices } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
-import { exceptionLines, topText } from './text.ts'
+import { exceptionLines, topText, usageLines } from './text.ts'
 
 interface TopOptions {
   readonly window: string
@@ -19,14 +19,17 @@ interface TopOptions {
 }
 
 /** A service that is down has no errors to rank until somebody visits it. */
-type Top = WireTop & { readonly services_down: readonly WireService[] }
+type Top = WireTop & {
+  readonly services_down: readonly WireService[]
+  readonly service_usage: readonly WireServiceUsage[]
+}
 
 const redrawMs = 2000
 
 export function addTop(program: CliCommand): void {
   program
     .command('top')
-    .description('show calls, errors, latency and queues live, the worst first')
+    .description("show calls, errors, latency, queues and services' memory and CPU live")
     .argument('[app]', 'app name')
     .option('--window <duration>', 'period to cover, from 1m to 24h', '5m')
     .option('-n, --limit <count>', 'number of rows to show', wholeNumber(1), 50)
@@ -47,15 +50,24 @@ export function addTop(program: CliCommand): void {
 }
 
 function textOf(top: Top, window: string): string {
-  return [...troubleLines(top.services_down), topText(top, window)].join('\n')
+  return [
+    ...troubleLines(top.services_down),
+    topText(top, window),
+    ...usageLines(top.service_usage),
+  ].join('\n')
 }
 
 async function fetchTop(client: FndClient, query: QueryOf<'GET /fnd/v1/top'>): Promise<Top> {
   try {
-    const top = await client.request('GET /fnd/v1/top', { query })
+    const [top, usage] = await Promise.all([
+      client.request('GET /fnd/v1/top', { query }),
+      fetchUsage(client, query),
+    ])
     const down = (await listServices(client)).filter(isTrouble)
     return {
       ...top,
+      missing_nodes: [...new Set([...top.missing_nodes, ...usage.missing_nodes])],
+      service_usage: usage.items.slice(0, Number(query.limit)),
       services_down: down.filter(one => !query.app_id || one.app_id === query.app_id),
     }
   } catch (cause) {
@@ -63,6 +75,15 @@ async function fetchTop(client: FndClient, query: QueryOf<'GET /fnd/v1/top'>): P
     if (!isOld || cause.code === 'app-not-found') throw cause
     throw new CliError('failed', `${client.url} keeps no history`, { hint: 'upgrade the server' })
   }
+}
+
+async function fetchUsage(client: FndClient, { app_id }: QueryOf<'GET /fnd/v1/service-usage'>) {
+  const query = { app_id, consistency: 'local' }
+  const response = await client.open('GET /fnd/v1/service-usage', { query })
+  // An older server lacks the route.
+  if (response.status === 404) return { items: [], missing_nodes: [] }
+  if (!response.ok) throw await client.failure(response)
+  return response.json()
 }
 
 /** Runs until it is interrupted. It outlasts a restart of the server. */
@@ -78,8 +99,12 @@ async function redraw(
     const status = warning || (missing && `incomplete: no response from node ${missing}`)
     // The heading, the status, the table's heading and its last line, and the cursor's line.
     const otherLines = 5 + exceptionLines(top.items).length + troubleLines(top.services_down).length
-    const items = top.items.slice(0, Math.max(1, (process.stdout.rows || 24) - otherLines))
-    const table = textOf({ ...top, items }, window)
+    const room = (process.stdout.rows || 24) - otherLines
+    // The services get what the calls leave, or else half of the screen.
+    const usageRoom = Math.max(room - top.items.length, room >> 1) - 2
+    const service_usage = top.service_usage.slice(0, Math.max(0, usageRoom))
+    const items = top.items.slice(0, Math.max(1, room - usageLines(service_usage).length))
+    const table = textOf({ ...top, items, service_usage }, window)
     const lines = plainText(`last ${window} at ${time}; Ctrl-C quits\n${status}\n${table}`)
     // Lines are cut instead of wrapped, and overwritten instead of cleared, which would flicker.
     const frame = lines.split('\n').map(line => `\u001b[K${line}\n`)
