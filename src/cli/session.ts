@@ -34,6 +34,8 @@ export interface GlobalOptions extends ContextFlags {
   readonly stopFirst?: boolean
   readonly yes?: boolean
   readonly watch?: boolean
+  /** Set by `fnd dev`, to which no public host name leads. */
+  readonly isDev?: boolean
 }
 
 /** The state of one command: its client, terminal and output format. */

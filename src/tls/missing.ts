@@ -19,7 +19,11 @@ export function whyMissing(
   const status = covering(name) ?? covering(wildcardOf(name))
   if (status === undefined && !isPublicName(name)) {
     const reason = 'no certificate file covers it, and no public CA certifies such a name'
-    return { name, reason, hint: 'pass a public name as --host, or add a file to --tls-cert' }
+    return {
+      name,
+      reason,
+      hint: 'set --host to a public name, or add a file to --tls-cert on the server',
+    }
   }
   if (status === undefined) {
     const reason = 'no certificate file covers it, and fnd orders none for it'

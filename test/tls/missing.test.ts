@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { inComposeWords } from '../../src/cli/compose/words.ts'
 import type { CertificateStatus } from '../../src/tls/health.ts'
 import { whyMissing } from '../../src/tls/missing.ts'
 
@@ -39,4 +40,9 @@ test.each([
     reason: expect.stringContaining(reason),
     hint: expect.stringContaining(hint),
   })
+})
+
+test('the hint for a name that is not public can be put into the words of a Compose file', () => {
+  const { hint = '' } = whyMissing('web.shop.localhost', all, nowMs) ?? {}
+  expect(inComposeWords(hint)).toStartWith('set the field x-fnd.host to a public name')
 })

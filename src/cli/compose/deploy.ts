@@ -74,7 +74,7 @@ export async function deployCompose(
     if (!options.isDry) await notePublicAfter(error, session, project)
     throw error
   })
-  await warnOfCertificates(session, result.functions)
+  await warnOfCertificates(session, result.functions, reword)
   const exposure = options.isDry ? undefined : await fetchExposure(client, project.name)
   if (session.isJson) {
     await terminal.line(
@@ -82,7 +82,7 @@ export async function deployCompose(
     )
   } else {
     const lines = exposure
-      ? describePublic(project, result.functions, exposure)
+      ? describePublic(project, result.functions, exposure, session.flags.isDev)
       : describePlannedPublic(project)
     await terminal.line(lines.map(reword).map(printable).join('\n'))
   }

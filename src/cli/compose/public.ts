@@ -2,7 +2,7 @@
 import { privateSetting } from '../../model/settings.ts'
 import { processNotes } from '../apps/processes.ts'
 import type { FndClient } from '../client.ts'
-import { hostNotes, hostUrlsOf, prefixNotes } from '../deploy/report/addresses.ts'
+import { hostNotes, hostUrlsOf, listAddresses, prefixNotes } from '../deploy/report/addresses.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { endpointOf, httpEndpoint, listFns, listTriggers, requireApp } from '../objects.ts'
 import type { Project, ProjectFn } from '../project/load.ts'
@@ -49,11 +49,12 @@ export function describePublic(
   { fns }: Project,
   deployed: readonly Deployed[],
   { open, closed }: Exposure,
+  isDev = false,
 ): string[] {
   const rows = open.map(({ service, urls, needs_token }): Row => {
     const isOrphan = !fns.some(one => one.name === service)
     const remarks = [needs_token && '(needs a token)', isOrphan && '(not in the file)']
-    return [service, [...urls, ...remarks].filter(Boolean).join('  ')]
+    return [service, [...listAddresses(urls, isDev), ...remarks].filter(Boolean).join('  ')]
   })
   return [
     ...deployed.flatMap(one => [...processNotes(one), ...hostNotes(one), ...prefixNotes(one)]),

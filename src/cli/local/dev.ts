@@ -114,7 +114,7 @@ class DevRun {
     // For `${NAME}` in project files. The client's own settings must not come from there.
     const variables = Object.entries(env.values).filter(([name]) => !/^FND?_/.test(name))
     const hostEnv = { ...Object.fromEntries(variables), ...host.env }
-    const session = new Session({ ...host, env: hostEnv }, { ...flags, watch: true })
+    const session = new Session({ ...host, env: hostEnv }, { ...flags, watch: true, isDev: true })
     const options = { ...this.#options, envFile: { ...env, values: {} } }
     const prepared = await prepareDeploy(session, this.#path, {
       ...options,
@@ -145,7 +145,7 @@ class DevRun {
   /** The files give each service its variables, and run their own Redis. */
   async deployCompose(files: readonly string[]): Promise<Sources> {
     const { host, flags } = this.#session
-    const session = new Session(host, { ...flags, watch: true })
+    const session = new Session(host, { ...flags, watch: true, isDev: true })
     const { stackOf } = await import('../compose/read.ts')
     const { name, services, reading } = stackOf(session, files, this.#options)
     // A file that is only half saved does not rename the app.

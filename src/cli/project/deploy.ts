@@ -152,6 +152,7 @@ export async function targetOf(
         left,
         pendingSecrets,
         kinds,
+        isDev: session.flags.isDev,
         reword: (text: string) => inFieldWords(text, host.argv),
       }
       await terminal.line(await describeProject(app.name, result, facts, options))

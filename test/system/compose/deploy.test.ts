@@ -188,12 +188,15 @@ test('fnd dev deploys the files again when .env changes', async () => {
     image: like-httpd:1
     ports: [80]
     environment: [WORD]
+    x-fnd: { host: shop.example.com }
     command: sh -c 'echo "has $$WORD$$REDIS_URL."; exec httpd -f -h /tmp'`,
   })
   const pid = await reader.run('fnd dev compose.yaml --port 0 > ~/dev.log 2>&1 & echo $!')
   try {
     await reader.waitFor('cat ~/dev.log', /waiting for changes/)
-    expect(await reader.run('cat ~/dev.log')).toContain('public:\n  web')
+    expect(await reader.run('cat ~/dev.log')).toMatch(
+      /public:\n {2}web +http:\/\/127\S+ +http:\/\/shop.example.com\S+ \(needs a line in/,
+    )
     reader.write({ '.env': 'WORD=two' })
     await reader.waitFor('cat ~/dev.log', /has one\..*has two\./s)
   } finally {

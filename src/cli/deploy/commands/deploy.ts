@@ -220,7 +220,8 @@ export async function prepareDeploy(
     const current = { ...options, ...ofProjects, build, onBuild }
     build = false
     const { functions, sources } = await deployProjects(session, dirs, current)
-    await warnOfCertificates(session, functions)
+    const { inFieldWords } = await import('../../project/field-words.ts')
+    await warnOfCertificates(session, functions, text => inFieldWords(text, session.host.argv))
     return (await import('../watch.ts')).mergeSources(path ?? '.', sources)
   }
   return { dirs, deploy: once }

@@ -1,5 +1,6 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
+import { filesSetting } from '../../../model/images/mounted-files.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
 import { areInOneGroup } from '../../../model/services/replica-groups.ts'
@@ -128,6 +129,11 @@ async function restartFn(
   const input = { fn_id: fn.id, body: { stop_first: stopFirst } }
   const { changed } = await changeAndFollow(session, 'POST /fnd/v1/fns/:fn_id/restart', input)
   await checkServices(session, [...changed, ...members.map(({ id }) => id)], 'running')
+  // Under Compose, a restart reads edited files, because those are mounted from the project.
+  if (fn.annotations?.[filesSetting] !== undefined)
+    session.terminal.note(
+      `${app.name}/${fn.name} keeps the mounted files of its last deploy; to send edited ones, deploy again`,
+    )
   return { app: app.name, fn: fn.name, fn_id: fn.id }
 }
 

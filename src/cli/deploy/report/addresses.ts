@@ -29,6 +29,15 @@ export function hostUrlsOf(
   return { ...(first !== undefined && { host_url: first }), host_urls: urls }
 }
 
+/** Under `fnd dev`, a host name of the production site comes last, because it leads elsewhere. */
+export function listAddresses(urls: readonly string[], isDev = false): readonly string[] {
+  if (!isDev) return urls
+  const isForeign = (url: string): boolean =>
+    /^https?:\/\/(?!(?:[^/]*\.)?localhost[:/]|127\.[\d.]+[:/]|\[::1\])/.test(url)
+  const foreign = urls.filter(isForeign).map(url => `${url} (needs a line in /etc/hosts)`)
+  return [...urls.filter(url => !isForeign(url)), ...foreign]
+}
+
 /** Says why a URL that the deploy prints may not work yet. */
 export function hostNotes({ url, host_urls: urls = [] }: Deployed): string[] {
   const isRemote = url !== null && !/^\w+:\/\/(localhost|127\.[\d.]+|\[::1\])[:/]/.test(url)

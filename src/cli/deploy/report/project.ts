@@ -16,7 +16,7 @@ import { describeScheduleWrite } from '../../output/schedule-text.ts'
 import { printable } from '../../output/terminal-text.ts'
 import { describeLeftBehind, type LeftBehind } from '../../project/left-behind.ts'
 import type { DeployOptions, DeployResult } from '../types.ts'
-import { hostNotes, prefixNotes, tcpNotes } from './addresses.ts'
+import { hostNotes, listAddresses, prefixNotes, tcpNotes } from './addresses.ts'
 
 /** By `app/name`. */
 type Kinds = ReadonlyMap<string, FnKind | undefined>
@@ -28,6 +28,7 @@ interface ProjectFacts {
   /** The secrets that were set ahead for functions that did not exist yet. */
   readonly pendingSecrets: readonly WirePendingSecret[]
   readonly kinds: Kinds
+  readonly isDev: boolean | undefined
   /** Puts advice into the words of the project file. */
   readonly reword: (text: string) => string
 }
@@ -57,7 +58,7 @@ export async function fetchChangedKinds(
 export async function describeProject(
   app: string,
   result: DeployResult,
-  { removed, left, pendingSecrets, kinds, reword }: ProjectFacts,
+  { removed, left, pendingSecrets, kinds, isDev, reword }: ProjectFacts,
   { prune: isPruned, isDry }: DeployOptions,
 ): Promise<string> {
   const schedules = result.fns.map(({ name, stored, annotations: sent }) =>
@@ -71,7 +72,7 @@ export async function describeProject(
     .filter(one => !other && `${app}/${one.function}` === created?.name)
     .map(({ name }) => name)
   const lines = [
-    describeChanges(app, result, kinds, isDry),
+    describeChanges(app, result, kinds, { isDry, isDev }),
     ...left.flatMap(one => describeLeftBehind(one, successor, present)),
     ...removed.flatMap(describeRemoval),
   ]
@@ -101,7 +102,7 @@ function describeChanges(
   name: string,
   { changes, functions }: DeployResult,
   kinds: Kinds,
-  isDry = false,
+  { isDry, isDev }: Record<'isDry' | 'isDev', boolean | undefined>,
 ): string {
   const line = ({ action, kind, name, details }: ProjectChange): string => {
     const noun = kind === 'function' ? nounOf(kinds.get(name)) : kind
@@ -117,12 +118,10 @@ function describeChanges(
   else if (!isDry) lines.push(`deployed ${name}`)
   const width = Math.max(...functions.map(one => one.fn.length))
   for (const { fn, version, staged, url, invoke_url, host_urls = [], tcp, has_web } of functions) {
+    const own = url ?? tcp?.[0]?.address ?? (has_web === false ? 'no URL' : invoke_url)
     const address = staged
       ? `${staged.url} (${staged.percent}% of calls)`
-      : [
-          ...host_urls,
-          url ?? tcp?.[0]?.address ?? (has_web === false ? 'no URL' : invoke_url),
-        ].join('  ')
+      : listAddresses([...host_urls, own], isDev).join('  ')
     lines.push(`  ${fn.padEnd(width)}  v${version}  ${address}`)
   }
   lines.push(...functions.flatMap(one => one.note?.split('\n') ?? []))

@@ -7,7 +7,7 @@ import { describeScheduleWrite } from '../../output/schedule-text.ts'
 import type { Session } from '../../session.ts'
 import { digestKey } from '../plan/conflicts.ts'
 import type { Deployed, DeployResult } from '../types.ts'
-import { hostNotes, prefixNotes, tcpNotes } from './addresses.ts'
+import { hostNotes, listAddresses, prefixNotes, tcpNotes } from './addresses.ts'
 
 export async function reportSingle(
   session: Session,
@@ -26,7 +26,7 @@ export async function reportSingle(
   const lines = [
     `deployed ${path} in ${((performance.now() - startedMs) / 1000).toFixed(2)} s`,
     ...(pin?.digest ? [`  pinned to ${pin.digest}`] : []),
-    ...describeAddresses({ ...deployed, url }),
+    ...describeAddresses({ ...deployed, url }, session.flags.isDev),
     ...tcpNotes(deployed),
     ...privateNotes(deployed),
     ...(deployed.note === undefined ? [] : [deployed.note]),
@@ -35,7 +35,7 @@ export async function reportSingle(
   await session.terminal.line(lines.join('\n'))
 }
 
-function describeAddresses(deployed: Deployed): string[] {
+function describeAddresses(deployed: Deployed, isDev?: boolean): string[] {
   const { app, fn, version, staged, url, host_urls = [] } = deployed
   if (staged !== undefined) {
     return [
@@ -45,7 +45,7 @@ function describeAddresses(deployed: Deployed): string[] {
   }
   if (deployed.has_web === false) return processNotes(deployed)
   return [
-    ...host_urls.concat(url ?? []).map(one => `  ${one}`),
+    ...listAddresses(host_urls.concat(url ?? []), isDev).map(one => `  ${one}`),
     `call it with:\n  ${curlOf(deployed)} ${url ?? `-X POST ${deployed.invoke_url}`}`,
     ...[processNotes, hostNotes, prefixNotes].flatMap(notesOf => notesOf(deployed)),
   ]
