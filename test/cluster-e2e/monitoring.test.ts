@@ -206,7 +206,7 @@ test('fnd top shows what the processes of a service use, through any node', asyn
     expect(items[0].memory_bytes).toBeWithin(100e6, 400e6)
     expect(items[0].cpu_cores).toBeWithin(0.001, 2)
   }
-  expect(await work.ok('top busy')).toMatch(/\nbusy\/site \(spin\) +1 +\d{3} MiB +\d+%/)
+  expect(await work.ok('top busy')).toMatch(/\nbusy\/site \(spin\) +1 +\d{2,3} MiB +\d+%/)
   expect((await cluster.node(1).api('GET', '/fnd/v1/service-usage?app_id=other')).items).toEqual([])
   await work.ok('apps rm busy --yes')
 })
