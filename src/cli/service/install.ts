@@ -18,6 +18,7 @@ import {
 import { announceUpgrade } from '../../config/upgrade.ts'
 import { readTextFile } from '../env-file.ts'
 import type { Session } from '../session.ts'
+import { checkDataIsReadable } from './data-version.ts'
 import { confirmDiscards } from './discards.ts'
 import {
   isPackaged,
@@ -64,6 +65,7 @@ export async function installService(
   const before = currentSettings(command)
   const after = withSettings(before, givenSettings(command, session.host.env))
   const dataDir = checkSettings(parseSettings(after), note)
+  checkDataIsReadable(dataDir)
   const dataDirBefore = dataDirOf(parseSettings(before))
   if (existsSync(join(dataDirBefore, 'store')) && !existsSync(join(dataDir, 'store'))) {
     note(`warning: the node starts empty in ${dataDir}; its former data stays in ${dataDirBefore}`)

@@ -51,14 +51,14 @@ export function describeSnapshot(path: string): SnapshotMetadata {
     using db = new Database(path, { readonly: true })
     const version = db.query<{ user_version: number }, []>('PRAGMA user_version').get()
     const found = version?.user_version ?? 0
-    if (found > schemaVersion) throw newerVersionError(`schema ${found}`)
+    if (found > schemaVersion) throw new NewerVersionError(`schema ${found}`)
     const row = db
       .query<Record<string, string | number | Uint8Array>, []>('SELECT * FROM meta')
       .get()
     if (row === null) throw new FndError('snapshot-invalid', { detail: 'it has no meta row' })
     const clusterVersion = Number(row.cluster_version)
     if (clusterVersion > commandVersion)
-      throw newerVersionError(`command version ${clusterVersion}`)
+      throw new NewerVersionError(`command version ${clusterVersion}`)
     return {
       index: Number(row.applied_index),
       term: Number(row.applied_term),
@@ -72,10 +72,20 @@ export function describeSnapshot(path: string): SnapshotMetadata {
   }
 }
 
-function newerVersionError(what: string): FndError {
-  return new FndError('snapshot-invalid', {
-    detail: `${what} is from a newer fnd; upgrade this node`,
-  })
+/** Whether the snapshot or state at `path` needs a newer fnd. False for a damaged file. */
+export function isFromNewerFnd(path: string): boolean {
+  try {
+    describeSnapshot(path)
+    return false
+  } catch (cause) {
+    return cause instanceof NewerVersionError
+  }
+}
+
+class NewerVersionError extends FndError {
+  constructor(what: string) {
+    super('snapshot-invalid', { detail: `${what} is from a newer fnd; upgrade this node` })
+  }
 }
 
 /** The error for a staged snapshot that is missing or incomplete. */

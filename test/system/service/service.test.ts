@@ -93,6 +93,16 @@ test('a failed start names its cause and leaves the previous state', async () =>
   expect(await run(hello)).toBe('Hello')
 })
 
+test('an executable that cannot read the data replaces nothing', async () => {
+  await run('./fnd service install; systemctl stop fnd')
+  const upgrade = `new (require('bun:sqlite').Database)('/var/lib/fnd/store/state.db')
+    .run('UPDATE meta SET cluster_version = 100')`
+  await machine.write('upgrade.js', upgrade)
+  await run('BUN_BE_BUN=1 ./fnd upgrade.js; echo newer > /usr/local/bin/fnd')
+  await expectFailure('./fnd service install --name other', 1, 'a newer fnd has upgraded')
+  expect([await run('cat /usr/local/bin/fnd'), await settings()]).toEqual(['newer', ''])
+})
+
 test('a token file is read once, and may be deleted', async () => {
   await machine.write('/tmp/token', await startOther())
   await run('FND_JOIN_TOKEN_FILE=/tmp/token ./fnd service install --join 127.0.0.1:7001')
