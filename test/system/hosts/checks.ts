@@ -7,7 +7,7 @@ import { runSteps } from '../story.ts'
 import { checkArm64 } from './arm64.ts'
 import { checkKernel, expectFanotify, prepareKernel } from './kernel.ts'
 import { prepareFiles, Shop, type Tool } from './shop.ts'
-import { withDocker, withKernel, withNewestDocker, withPodmanAndRunc } from './systems.ts'
+import { withDocker, withKernel, withPodmanAndRunc } from './systems.ts'
 import { VirtualMachine } from './virtual-machine.ts'
 
 /** It gets an empty directory, and resolves with the versions of what has run. */
@@ -32,7 +32,6 @@ export const hostChecks: Readonly<Record<string, HostCheck>> = {
   docker: scratch => checkDaemon(withDocker, 'docker', scratch),
   podman: scratch => checkDaemon(withPodmanAndRunc, 'podman', scratch, nestedPodman),
   containerd: scratch => checkDaemon(withDocker, 'docker', scratch, containerdStore),
-  'newest-docker': scratch => checkDaemon(withNewestDocker, 'docker', scratch),
   kernel: checkKernel,
   'kernel-docker': checkKernelWithDocker,
   arm64: checkArm64,

@@ -1,5 +1,4 @@
 /** The systems on which the release check runs fnd, besides that of the other tests. */
-import { version } from '../../../package.json' with { type: 'json' }
 import { type Debian, debian13 } from '../service/debian.ts'
 
 export const withDocker: Debian = { name: 'trixie-docker', base: debian13, packages: 'docker.io' }
@@ -8,14 +7,6 @@ const withPodman: Debian = {
   name: 'trixie-podman',
   base: debian13,
   packages: 'podman,catatonit',
-}
-
-/** The name makes each release of fnd install what is the newest then. */
-export const withNewestDocker: Debian = {
-  name: `trixie-newest-docker-${version}`,
-  base: debian13,
-  packages: 'docker.io',
-  from: 'sid',
 }
 
 export const withPodmanAndRunc: Debian = { name: 'trixie-runc', base: withPodman, packages: 'runc' }

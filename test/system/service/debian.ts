@@ -9,8 +9,6 @@ export interface Debian {
   readonly base?: Debian
   /** Separated by commas. */
   readonly packages: string
-  /** Takes the packages from this release instead of that of `base`. */
-  readonly from?: string
 }
 
 const cache = '/var/cache/fnd-tests'
@@ -30,7 +28,6 @@ const installScript = `
   else
     cp -a "$BASE/." "$draft"
     for file in hosts resolv.conf; do cp --remove-destination /etc/$file "$draft/etc"; done
-    [ -z "$FROM" ] || sed -i "p; s/[^ ]* main$/$FROM main/" "$draft/etc/apt/sources.list"
     mount -t proc proc "$draft/proc"
     printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin "$draft/usr/sbin/policy-rc.d"
     chroot "$draft" apt-get update
@@ -45,11 +42,11 @@ const installScript = `
   mv -T "$draft" "$TARGET"`
 
 /** Returns the root directory, which must not be changed. */
-export async function installDebian({ name, base, packages, from = '' }: Debian): Promise<string> {
+export async function installDebian({ name, base, packages }: Debian): Promise<string> {
   if (Bun.which('debootstrap') === null) throw new Error('debootstrap is missing: install it')
   const baseDir = base === undefined ? '' : await installDebian(base)
-  const target = `${cache}/${name}-${Bun.hash(baseDir + packages + from).toString(16)}`
-  const variables = { TARGET: target, NAME: name, BASE: baseDir, PACKAGES: packages, FROM: from }
+  const target = `${cache}/${name}-${Bun.hash(baseDir + packages).toString(16)}`
+  const variables = { TARGET: target, NAME: name, BASE: baseDir, PACKAGES: packages }
   mkdirSync(cache, { recursive: true })
   // Test files run at the same time, and the first one installs for all.
   const { exitCode, stdout, stderr } =
