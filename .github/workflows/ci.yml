@@ -29,14 +29,14 @@ jobs:
         - /tmp
         - /var/cache/fnd-tests
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The upgrade tests build the earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Let root use the checkout, which belongs to the runner's user
         run: chown -R root:root .
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
