@@ -48,6 +48,16 @@ test('an older snapshot is only offered, if that of the deploy has expired or fa
   expect(plan(histories, [])).toMatch(/^nothing .*only before a job.* web=8,db=4$/)
 })
 
+test('a volume that no service uses does not prevent the restore of the others', () => {
+  const { volume, snapshots } = historyOf('old', [4, 11])
+  const leftover = { volume: { ...volume, bytes_max: null }, snapshots }
+  const lost: History = { volume: { ...leftover.volume, state: 'unavailable' }, snapshots }
+  const withoutIt = /^fnd .* web=11; shop\/old is not in use, and stays as it is$/
+  expect(plan([web, leftover], ['web'])).toMatch(withoutIt)
+  expect(plan([web, lost], ['web', 'old'])).toMatch(withoutIt)
+  expect(plan([web, leftover], ['web', 'old'])).toEndWith('web=11,old=11')
+})
+
 test('an unknown volume or snapshot is refused', () => {
   expect(() => planNumbered('shop', [web], new Map([['db', 8]]))).toThrow('no volume shop/db')
   expect(() => planNumbered('shop', [web], new Map([['web', 9]]))).toThrow('no snapshot 9')

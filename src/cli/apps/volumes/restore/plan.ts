@@ -38,6 +38,11 @@ export function planBeforeDeploy(
   for (const { volume, snapshots } of histories) {
     const name = volume.function
     const taken = record.snapshots.find(({ volume_id }) => volume_id === volume.storage?.id)
+    // Only a volume that a service mounts has a limit. A leftover one may be on a lost node.
+    if (volume.bytes_max === null && (!taken || volume.state === 'unavailable')) {
+      warnings.push(`${name} is not in use, and stays as it is`)
+      continue
+    }
     const snapshot = snapshots.find(({ number }) => number === taken?.number)
     const older = snapshots.findLast(({ created_at }) => created_at < record.created_at)
     if (snapshot) targets.push({ volume, snapshot })
