@@ -198,6 +198,11 @@ export const BPF_JSET = 0x40
 export const BPF_AND = 0x50
 export const SKF_NET_OFF = -0x10_0000
 
+// epoll(7)
+export const EPOLLIN = 1
+export const EPOLL_CTL_ADD = 1
+export const EPOLL_CTL_DEL = 2
+
 // socket(7), ip(7), ipv6(7) and tcp(7)
 export const AF_UNIX = 1
 export const AF_INET = 2
@@ -218,7 +223,10 @@ export const SHUT_RDWR = 2
 export const SOL_NETLINK = 270
 export const SOL_SOCKET = 1
 export const SO_RCVBUFFORCE = 33
+export const SO_REUSEADDR = 2
+export const SO_RCVBUF = 8
 export const SO_TYPE = 3
+export const SO_LINGER = 13
 export const SO_SNDTIMEO = 21
 export const SO_ATTACH_FILTER = 26
 export const SO_DETACH_FILTER = 27
@@ -228,8 +236,12 @@ export const IPPROTO_TCP = 6
 export const IPPROTO_UDP = 17
 export const IPPROTO_IPV6 = 41
 export const IPPROTO_ICMPV6 = 58
+export const IP_PKTINFO = 8
+export const IP_FREEBIND = 15
 export const IP_TRANSPARENT = 19
 export const IPV6_V6ONLY = 26
+export const IPV6_RECVPKTINFO = 49
+export const IPV6_PKTINFO = 50
 export const TCP_INFO = 11
 export const TCP_ESTABLISHED = 1
 export const FIONREAD = 0x541b

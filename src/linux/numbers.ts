@@ -2,6 +2,7 @@
 
 /** On x64, and on arm64. */
 export const syscallNumbers = {
+  accept4: [288, 242],
   acct: [163, 89],
   add_key: [248, 217],
   bind: [49, 200],
@@ -14,6 +15,9 @@ export const syscallNumbers = {
   connect: [42, 203],
   delete_module: [176, 106],
   dup3: [292, 24],
+  epoll_create1: [291, 20],
+  epoll_ctl: [233, 21],
+  epoll_pwait: [281, 22],
   execve: [59, 221],
   execveat: [322, 281],
   fadvise64: [221, 223],
@@ -42,6 +46,7 @@ export const syscallNumbers = {
   kcmp: [312, 272],
   kexec_load: [246, 104],
   keyctl: [250, 219],
+  listen: [50, 201],
   lseek: [8, 62],
   memfd_create: [319, 279],
   mkdirat: [258, 34],

@@ -489,6 +489,29 @@ const optional = {
     labels: ['app', 'reason'],
     note: '`reason` is `limit` or `unavailable`.',
   },
+  fnd_published_connections: {
+    type: 'gauge',
+    help: 'Open connections or UDP flows of each published port on this node',
+    labels: ['app', 'port'],
+    note: '`port` is like `2222` or `127.0.0.1:53/udp`.',
+  },
+  fnd_published_connections_total: {
+    type: 'counter',
+    help: 'Connections or UDP flows that a published port has accepted',
+    labels: ['app', 'port'],
+  },
+  fnd_published_bytes_total: {
+    type: 'counter',
+    help: 'Bytes that a published port has received from its clients, or sent to them',
+    labels: ['app', 'port', 'direction'],
+    note: '`direction` is `in` or `out`.',
+  },
+  fnd_published_dropped_total: {
+    type: 'counter',
+    help: 'Connections or datagrams of a published port that fnd has dropped',
+    labels: ['app', 'port', 'reason'],
+    note: '`reason` is `limit`, `unavailable` or `idle`. What the kernel drops is not counted.',
+  },
   fnd_redis_bytes: {
     type: 'gauge',
     help: 'Size of the keys and values of each app',

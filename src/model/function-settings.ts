@@ -14,6 +14,7 @@ import {
 } from './setting.ts'
 import { access, responses, route } from './setting-sections/http.ts'
 import { instance, limits } from './setting-sections/instance.ts'
+import { published } from './setting-sections/published.ts'
 import { queue } from './setting-sections/queue.ts'
 import { replicas } from './setting-sections/replicas.ts'
 import { processes, service } from './setting-sections/service.ts'
@@ -27,6 +28,7 @@ export const functionSettings = {
   service,
   volume,
   replicas,
+  published,
   processes,
   queue,
   route,

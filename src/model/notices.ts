@@ -19,6 +19,7 @@ export const noticeCodes = [
   'isolation-unavailable',
   'may-not-work',
   'port-chosen',
+  'port-published',
   'port-reference-invalid',
   'redis-url-replaced',
   'replicas-share-node',

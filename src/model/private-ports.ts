@@ -6,6 +6,7 @@ import { appNetworkOf } from './app-network.ts'
 import { functionSettings } from './function-settings.ts'
 import { commandsSetting, isOneShot } from './images/service.ts'
 import type { App, Config, Fn } from './objects.ts'
+import { publishedPortsOf, publishSetting } from './published-ports.ts'
 import { annotationKeyOf, readSettings } from './setting.ts'
 
 export const tcpSetting = annotationKeyOf(functionSettings.service.tcpPorts)
@@ -17,7 +18,7 @@ export interface PortName {
 }
 
 /** Above the ports that Linux gives to outgoing connections. */
-const firstPort = 61_000
+export const firstPrivatePort = 61_000
 const reference = /\$\{tcp(-host|-port)?:([^\s:{}]+):(\d{1,5})\}/g
 
 /** Whether its app reaches all its TCP ports. The setting applies only to an image's service. */
@@ -31,7 +32,17 @@ export function opensAnyPort({ annotations }: Pick<Fn, 'annotations'>): boolean 
 
 /** Such a service holds state, is always on, and runs on one node of the cluster. */
 export function hasPrivatePorts(fn: Pick<Fn, 'annotations'>): boolean {
-  return hasTcpPorts(fn) || opensAnyPort(fn)
+  return hasTcpPorts(fn) || opensAnyPort(fn) || publishSetting in fn.annotations
+}
+
+/**
+ * The private ports that `publish` implies, which are none for a service that publishes only UDP.
+ * Undefined if that setting does not concern the instances, because they open any port.
+ */
+export function impliedPortsOf(fn: Pick<Fn, 'annotations'>): number[] | undefined {
+  if (!(publishSetting in fn.annotations) || opensAnyPort(fn)) return undefined
+  const ports = publishedPortsOf(fn).filter(({ protocol }) => protocol === 'tcp')
+  return [...new Set(ports.map(({ target }) => target))].sort((a, b) => a - b)
 }
 
 /** How many instances a service with private ports runs. */
@@ -40,14 +51,16 @@ export function instanceCountOf(fn: Pick<Fn, 'annotations'>): number {
   return (opensAnyPort(fn) && readSettings({ instanceCount }, fn.annotations).instanceCount) || 1
 }
 
-/** Only declared ports have private addresses, and make a service a server in the start order. */
+/** Only the ports in `tcp` make a service a server in the start order. */
 export function hasTcpPorts({ annotations }: Pick<Fn, 'annotations'>): boolean {
   return annotations[tcpSetting] !== undefined
 }
 
 export function tcpPortsOf(fn: Pick<Fn, 'annotations'> | undefined): readonly number[] {
-  if (fn === undefined || !hasTcpPorts(fn)) return []
-  return readSettings(functionSettings.service, fn.annotations).tcpPorts ?? []
+  if (fn === undefined) return []
+  const declared =
+    hasTcpPorts(fn) && readSettings(functionSettings.service, fn.annotations).tcpPorts
+  return [...new Set([...(declared || []), ...(impliedPortsOf(fn) ?? [])])]
 }
 
 interface Versions {
@@ -87,14 +100,15 @@ export function privateAddressOf(appId: string, { fnName, port }: PortName): Add
   const bytes = [0, 1, 2].map(at => 1 + (hash.readUInt8(at) % 254))
   return {
     host: `127.${bytes.join('.')}`,
-    port: firstPort + (hash.readUInt32BE(4) % (2 ** 16 - firstPort)),
+    port: firstPrivatePort + (hash.readUInt32BE(4) % (2 ** 16 - firstPrivatePort)),
   }
 }
 
-/** The `tcp` field of responses; undefined without such ports. */
+/** The `tcp` field of responses, which leaves out the ports that `publish` implies. */
 export function describeTcpPorts(fn: Fn): { port: number; address: string }[] | undefined {
   if (!hasTcpPorts(fn)) return undefined
-  return tcpPortsOf(fn).map(port => ({
+  const { tcpPorts = [] } = readSettings(functionSettings.service, fn.annotations)
+  return tcpPorts.map(port => ({
     port,
     address: formatAddress(privateAddressOf(fn.appId, { fnName: fn.name, port })),
   }))

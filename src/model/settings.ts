@@ -15,6 +15,7 @@ import {
 import { allSettings, functionSettings, isApiField } from './function-settings.ts'
 import { memoryQuotaSetting, memoryQuotaType } from './memory-quota.ts'
 import type { Annotations } from './objects.ts'
+import { allowedPortsSetting, portRanges, publishSetting } from './published-ports.ts'
 import {
   defaultHostSetting,
   type Host,
@@ -87,6 +88,8 @@ export const longSettings = [
   ...[service.ulimits, service.unsetVariables].map(annotationKeyOf),
   hostSetting,
   allowFromSetting,
+  publishSetting,
+  allowedPortsSetting,
   deployedSecretsKey,
 ]
 export const formats = formatNames
@@ -153,6 +156,12 @@ export const appRules: DescribedRules = {
     check: appNames,
     values: 'a list of up to 100 app names',
     help: 'The processes and containers of these apps can connect to its private ports.',
+  },
+  [allowedPortsSetting]: {
+    since: 11,
+    check: portRanges.check,
+    values: portRanges.range,
+    help: 'The ports that a token without the role admin may [publish](../topics/published-ports.md#who-may-publish).',
   },
   // The restore of an app writes it.
   [serviceNamesMarker]: {

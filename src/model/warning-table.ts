@@ -58,6 +58,16 @@ const apps = {
       'Within the last five minutes, the node refused connections above its [limit](../topics/databases.md#connections).',
     remedy: 'Use smaller connection pools.',
   },
+  'published-port-unavailable': {
+    meaning:
+      'The node cannot open a [published port](../topics/published-ports.md), or its last client within five minutes found no server behind it.',
+    remedy: 'Follow the hint. The node tries to open the port again every second.',
+  },
+  'published-port-full': {
+    meaning:
+      'Within the last five minutes, a published port dropped clients above its [limits](../topics/published-ports.md#limits).',
+    remedy: "Block a flood in the host's firewall, or spread the clients over more nodes.",
+  },
   'redis-unavailable': {
     meaning:
       "The node cannot open its [Redis](../topics/redis.md) port or decrypt an app's password, or an app's containers cannot reach Redis.",

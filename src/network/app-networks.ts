@@ -4,6 +4,7 @@
  * Every start gets an `InstanceNetwork`, through which its driver adds the process or container to
  * the `LocalApp`. This class follows the routes, and tells each of those what it should see.
  */
+
 import { type FSWatcher, watch } from 'node:fs'
 import { join } from 'node:path'
 import { contain } from '../base/faults.ts'
@@ -19,6 +20,7 @@ import { appNetworkOf } from '../model/app-network.ts'
 import type { Warning } from '../model/health.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../model/private-ports.ts'
 import { groupIdOf } from '../model/services/group-names.ts'
+import { tunnelPortsOf } from '../model/tunnel-ports.ts'
 import { isAnyPortInstance, type LazyPorts } from '../ports/lazy-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { Firewall, type FirewallDeps } from './firewall.ts'
@@ -237,7 +239,10 @@ export class AppNetworks implements Disposable {
   #updateIsolation(appId: string): void {
     const { routes } = this.#deps.cluster.store
     const { isIsolated, allowFrom } = appNetworkOf(routes.appById(appId) ?? { annotations: {} })
-    const labels = isIsolated ? this.#portLabelsOf(appId) : []
+    const labels = [
+      ...(isIsolated ? this.#portLabelsOf(appId) : []),
+      ...this.#tunnelLabelsOf(appId),
+    ]
     if (labels.length === 0 && !this.#isolated.has(appId)) return
     const holder = this.#isolated.get(appId) ?? { allowFrom: [] }
     this.#isolated.set(appId, holder)
@@ -264,6 +269,17 @@ export class AppNetworks implements Disposable {
       .flatMap(({ name, tcpPorts }) => tcpPorts.map(port => ({ fnName: name, port })))
       .map(name => privateAddressOf(appId, name))
       .map(({ host, port }) => ({ set: 'port_labels', key: [host, port], value }))
+  }
+
+  /** The label of the app's instances closes these addresses to every other app. */
+  #tunnelLabelsOf(appId: string): Element<HostSet>[] {
+    const value = labelOf(appId, 'instances')
+    return this.#deps.cluster.store.routes.fnsOfApp(appId).flatMap(route =>
+      tunnelPortsOf(route.fn)
+        .filter(port => !tcpPortsOfRoute(route).includes(port))
+        .map(port => privateAddressOf(appId, { fnName: route.fn.name, port }))
+        .map(({ host, port }) => ({ set: 'port_labels', key: [host, port], value })),
+    )
   }
 
   #warnings(): Warning[] {

@@ -6,11 +6,19 @@
 import { readFileSync } from 'node:fs'
 import { FndError } from '../base/errors.ts'
 
+function claimsOn(address: string): string[] {
+  return readFileSync('/proc/net/unix', 'latin1').split(` @fnd-port/${address}/`).slice(1)
+}
+
+/** Whether a node of this cluster on this machine has the address, which may be the caller. */
+export function isClaimedBy(clusterId: string, address: string): boolean {
+  return claimsOn(address).some(claim => claim.startsWith(`${clusterId}/`))
+}
+
 /** Throws `FndError` or a system error. */
 export function claimAddress(address: string, clusterId: string, nodeId: number): Disposable {
   const prefix = `fnd-port/${address}/`
-  const claims = readFileSync('/proc/net/unix', 'latin1').split(` @${prefix}`).slice(1)
-  if (claims.some(claim => !claim.startsWith(`${clusterId}/`))) {
+  if (claimsOn(address).some(claim => !claim.startsWith(`${clusterId}/`))) {
     throw new FndError('private-port-unavailable', {
       detail: 'a copy of this cluster on the same machine has the address',
     })

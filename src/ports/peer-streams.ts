@@ -24,6 +24,8 @@ export const isTarget = is.object({
   isEarly: is.optional(is.boolean),
   /** A new instance may need this client to become healthy, and so comes before a ready one. */
   isSetup: is.optional(is.boolean),
+  /** The client has come through a published port. */
+  published: is.optional(is.literal('tcp', 'udp')),
 })
 
 /** Undefined if no instance accepts the connection now. */
@@ -34,7 +36,10 @@ const idBytes = 6
 const creditBytes = 128 * 1024
 /** A sender pauses when this much has not been credited. */
 const windowBytes = 4 * creditBytes
-const pieceBytesMax = 60 * 1024
+/** The largest UDP datagram, which must arrive as one piece. */
+export const pieceBytesMax = 65_507
+/** Datagrams are dropped while this much waits for the link. */
+const congestedBytes = 256 * 1024
 const batchBytesMax = 64 * 1024
 const noBytes = new Uint8Array()
 
@@ -57,6 +62,14 @@ export class PeerStreams {
         onClosed()
       },
     }
+  }
+
+  get isCongested(): boolean {
+    return this.#link.pendingBytes > congestedBytes
+  }
+
+  close(): void {
+    this.#link.close()
   }
 
   /** Joins `client` to the peer's instance. False if it has none, and nothing has been sent. */
@@ -144,6 +157,10 @@ class Stream implements Side {
     this.id = id
   }
 
+  get isCongested(): boolean {
+    return this.#owner.isCongested
+  }
+
   attach(other: Side): void {
     this.#other = other
     if (this.#isClosed) other.close()
@@ -151,7 +168,8 @@ class Stream implements Side {
 
   write(bytes: Buffer): void {
     if (this.#isClosed) return
-    for (let at = 0; at < bytes.length; at += pieceBytesMax) {
+    // A datagram can be empty.
+    for (let at = 0; at === 0 || at < bytes.length; at += pieceBytesMax) {
       const piece = bytes.length <= pieceBytesMax ? bytes : bytes.subarray(at, at + pieceBytesMax)
       this.#owner.send(frameKinds.piece, this.id, piece)
     }

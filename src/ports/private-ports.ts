@@ -24,6 +24,7 @@ import { openFilesHardMax } from '../exec/host/host.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import type { StartProgress } from '../exec/readiness/progress.ts'
+import type { OpenAddresses } from '../health/addresses.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { functionSettings } from '../model/function-settings.ts'
@@ -35,12 +36,14 @@ import {
   privateAddressOf,
   tcpPortsOfRoute,
 } from '../model/private-ports.ts'
+import { publishSetting } from '../model/published-ports.ts'
 import { isFinished } from '../model/services/finished.ts'
 import { canBePrimary, type NamedGroup, namedGroupsOf } from '../model/services/group-names.ts'
 import { primaryCheckOf, replicaGroupOf } from '../model/services/replica-groups.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { defaultsOf, readSettings } from '../model/setting.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
+import { tunnelPortsOf } from '../model/tunnel-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import { Activity } from './activity.ts'
@@ -48,10 +51,12 @@ import { claimAddress } from './claim.ts'
 import { Clients, type Destination } from './clients.ts'
 import { Listeners, type PrivatePort } from './listeners.ts'
 import { LocalServers } from './local-servers.ts'
-import { OpenPorts, type PortState, portStates } from './open-ports.ts'
+import { OpenPorts, type PortState, portStates, type SettledState } from './open-ports.ts'
 import { isTarget, type Target } from './peer-streams.ts'
 import { PrimaryChecks } from './primary-check.ts'
 import { PrimaryWatch } from './primary-watch.ts'
+import { limitsFor } from './published/limits.ts'
+import { PublishedPorts } from './published/published-ports.ts'
 import { Relay } from './relay.ts'
 import { SocketSide } from './socket-side.ts'
 import type { Turns } from './turns.ts'
@@ -63,6 +68,7 @@ export interface PrivatePortsDeps {
   readonly balancer: Pick<Balancer, 'soleNodeOf'>
   readonly volumes: Pick<LazyVolumes, 'isStranded'>
   readonly metrics: Metrics
+  readonly addresses: OpenAddresses
 }
 
 /** What exists before this code is loaded. Call `update` when it changes. */
@@ -106,6 +112,10 @@ export class PrivatePorts implements Disposable {
   /** With the app of each container. */
   readonly #containers = new Map<Listeners, ClientApp>()
   #ports: readonly PrivatePort[] = []
+  /** Containers do not get these. */
+  #tunnels: readonly PrivatePort[] = []
+  /** Exists once a service has published a port. */
+  #published: PublishedPorts | undefined
   #cancelReopen: (() => void) | undefined
 
   constructor(deps: PrivatePortsDeps, { routes, turns }: PortsState) {
@@ -136,12 +146,14 @@ export class PrivatePorts implements Disposable {
       links: peers.portLinks,
       nodeOf: fnId => this.#nodeOf(fnId),
       instanceOf: target => this.servers.pick(target),
-      lookUp: target => (this.#isDeclared(target) ? undefined : this.#open.lookUp(target)),
+      lookUp: target => (this.#isDeclared(target) ? undefined : this.#lookUp(target)),
       isEarly: target => this.#open.isEarly(target),
       // A primary that stops sends its last changes to the other members, and hands over.
       lastsUntilExit: ({ fnId }) => replicaGroupOf(routes.get(fnId)?.fn.annotations) !== undefined,
       watch: ({ fnId }, host, server) =>
         finishesRequests(this.#specOf(fnId)) ? this.#activity.watch(host, server) : server,
+      backlogOf: target => this.#published?.backlogOf(target),
+      connectUdp: (target, instance) => this.#published?.connectUdp(target, instance),
       waitMsOf: target => this.#waitMsOf(target),
     })
     this.#relay = this.#resources.use(relay)
@@ -163,6 +175,7 @@ export class PrivatePorts implements Disposable {
       ...this.#listenerWarnings(),
       ...this.#containerWarnings(),
       ...this.#clients.warnings(),
+      ...(this.#published?.warnings() ?? []),
     ])
   }
 
@@ -175,16 +188,28 @@ export class PrivatePorts implements Disposable {
       ...oldestFirst.flatMap(route => portsOf(route.app, route.fn, tcpPortsOfRoute(route))),
       ...groups.flatMap(group => portsOf(group.app, group, group.tcpPorts)),
     ]
+    this.#tunnels = oldestFirst.flatMap(route => {
+      const declared = tcpPortsOfRoute(route)
+      return portsOf(
+        route.app,
+        route.fn,
+        tunnelPortsOf(route.fn).filter(one => !declared.includes(one)),
+      )
+    })
     for (const { fn } of oldestFirst) if (isStopped(fn)) this.#open.forget(fn.id)
     this.#clients.keepOnly(oldestFirst.map(({ app }) => ({ appName: app.name })))
     this.#openListeners()
+    if (oldestFirst.some(({ fn }) => publishSetting in fn.annotations))
+      this.#published ??= this.#resources.use(this.#openPublished())
+    this.#published?.update(oldestFirst)
   }
 
   /** The clients that have connected to this node, wherever the function runs. */
   connectionsOf(fnId: string): number {
     const route = this.#routes.get(fnId)
     if (route === undefined) return 0
-    const own = this.#clients.countOf(route.app.name, fnId)
+    const own =
+      this.#clients.countOf(route.app.name, fnId) + (this.#published?.connectionsOf(fnId) ?? 0)
     return this.#watches.values().reduce((sum, watch) => sum + watch.connectionsOf(fnId), own)
   }
 
@@ -222,8 +247,22 @@ export class PrivatePorts implements Disposable {
 
   [Symbol.dispose](): void {
     this.#cancelReopen?.()
-    this.#ports = []
+    this.#ports = this.#tunnels = []
     this.#resources.dispose()
+  }
+
+  #openPublished(): PublishedPorts {
+    const { config, addresses, metrics, cluster } = this.#deps
+    const { clusterId, nodeId } = cluster.store.identity
+    const node = { config, addresses, metrics, clusterId, nodeId, clock: cluster.clock }
+    const limits = limitsFor(openFilesHardMax())
+    return new PublishedPorts({ ...node, limits, relay: this.#relay, turns: this.#turns })
+  }
+
+  /** The client of a published port waits through a restart, also if it is the first client. */
+  #lookUp(target: Target): Promise<SettledState> {
+    if (target.published) this.#open.expect(target)
+    return this.#open.lookUp(target)
   }
 
   #listGroups(): (NamedGroup & Pick<FnRoute, 'app'>)[] {
@@ -265,7 +304,7 @@ export class PrivatePorts implements Disposable {
 
   #openListeners(): void {
     const { routes } = this.#deps.cluster.store
-    this.#host.update(this.#ports)
+    this.#host.update([...this.#ports, ...this.#tunnels])
     for (const [listeners, client] of this.#containers) {
       listeners.update(this.#ports.filter(port => admits(routes.appById(port.appId), client)))
     }

@@ -1,9 +1,11 @@
 /** Joins each client to the instance of its service, on this node or on another. */
+
 import { backoffMs } from '../base/time/backoff.ts'
 import type { TimerClock } from '../base/time/clock.ts'
 import { sleep } from '../base/time/wait.ts'
 import type { PortLinks } from '../cluster/link/port-links.ts'
 import type { TcpPorts } from '../exec/driver.ts'
+import type { Backlog } from './backlog.ts'
 import type { SettledState } from './open-ports.ts'
 import { PeerStreams, type Target } from './peer-streams.ts'
 import { joinSides, type Side } from './side.ts'
@@ -27,6 +29,10 @@ export interface RelayDeps {
   readonly watch?: (target: Target, host: string, server: Side) => Side
   /** Whether the connection stays open while its instance stops. */
   readonly lastsUntilExit?: (target: Target) => boolean
+  /** Bounds what the connections of a published port keep for an instance that reads slowly. */
+  readonly backlogOf?: (target: Target) => Backlog | undefined
+  /** Opens the instance's side of a UDP flow. */
+  readonly connectUdp?: (target: Target, instance: TcpPorts) => Side | undefined
   /** How long a client may wait. 0 if the service is stopped or gone, or its home is lost. */
   readonly waitMsOf: (target: Target) => number
 }
@@ -34,9 +40,15 @@ export interface RelayDeps {
 const retryMsMin = 20
 const retryMsMax = 250
 
+/** A service's published ports have a link of their own, so that a flood delays no other stream. */
+function linkKeyOf(node: number, { fnId, published }: Target): string {
+  return published === undefined ? `${node}` : `${node} ${fnId}`
+}
+
 export class Relay implements Disposable {
   readonly #deps: RelayDeps
-  readonly #peers = new Map<number, Promise<PeerStreams | undefined>>()
+  /** By the result of `linkKeyOf`. */
+  readonly #peers = new Map<string, Promise<PeerStreams | undefined>>()
   readonly #servers = new WeakMap<TcpPorts, Set<SocketSide>>()
   #isClosed = false
 
@@ -66,12 +78,18 @@ export class Relay implements Disposable {
     this.#deps.links.accept = undefined
   }
 
+  /** Closes the links of a service that has no published port and no client any more. */
+  async closeLinksOf(fnId: string): Promise<void> {
+    for (const [key, streams] of [...this.#peers])
+      if (key.endsWith(` ${fnId}`)) (await streams)?.close()
+  }
+
   /** Makes one attempt. After a failure, nothing of the client has been sent. */
-  async tryJoin(client: SocketSide, target: Target): Promise<boolean> {
+  async tryJoin(client: Side, target: Target): Promise<boolean> {
     const node = this.#deps.nodeOf(target.fnId)
     if (node === undefined) return false
     if (node !== this.#deps.nodeId) {
-      const streams = await this.#streamsTo(node)
+      const streams = await this.#streamsTo(node, linkKeyOf(node, target))
       return streams?.open(target, client) ?? false
     }
     const server = await this.#connectLocally(target)
@@ -81,11 +99,13 @@ export class Relay implements Disposable {
 
   async #connectLocally(target: Target): Promise<Side | undefined> {
     const instance = this.#isClosed ? undefined : this.#deps.instanceOf(target)
+    if (target.published === 'udp') return instance && this.#deps.connectUdp?.(target, instance)
     const address = instance?.addressOf(target.port)
     if (instance === undefined || address === undefined) return undefined
     const server = await SocketSide.connect(address, this.#deps.turns)
     if (server === undefined) return undefined
     if (instance.stopping.aborted) return void server.close()
+    if (target.published) server.backlog = this.#deps.backlogOf?.(target)
     const servers = this.#serversOf(instance)
     if (!server.isClosed && !this.#deps.lastsUntilExit?.(target)) servers.add(server)
     server.onClosed = () => servers.delete(server)
@@ -104,24 +124,24 @@ export class Relay implements Disposable {
     return servers
   }
 
-  #streamsTo(node: number): Promise<PeerStreams | undefined> {
-    const streams = this.#peers.get(node) ?? this.#dial(node)
-    this.#peers.set(node, streams)
+  #streamsTo(node: number, key: string): Promise<PeerStreams | undefined> {
+    const streams = this.#peers.get(key) ?? this.#dial(node, key)
+    this.#peers.set(key, streams)
     return streams
   }
 
-  async #dial(node: number): Promise<PeerStreams | undefined> {
+  async #dial(node: number, key: string): Promise<PeerStreams | undefined> {
     let streams: PeerStreams | undefined
     await this.#deps.links.connect(node, (link, onClosed) => {
       streams = new PeerStreams(link, () => {
-        this.#peers.delete(node)
+        this.#peers.delete(key)
         onClosed()
       })
     })
     if (streams !== undefined) return streams
     // All clients that wait for this node share the pause, instead of dialling one after another.
     await sleep(this.#deps.clock, retryMsMax)
-    this.#peers.delete(node)
+    this.#peers.delete(key)
     return undefined
   }
 }

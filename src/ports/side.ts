@@ -1,5 +1,7 @@
 /** One of the two sides that a node joins for a connection: a socket, or a stream to a peer. */
 export interface Side {
+  /** Set while a datagram should be dropped instead of written. */
+  readonly isCongested?: boolean
   /** Begins to pass what it receives to `other`. */
   attach(other: Side): void
   /** Copies what it cannot send at once, and pauses the other side while that is too much. */

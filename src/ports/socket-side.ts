@@ -1,7 +1,9 @@
 /** The TCP socket of a client or of an instance, as one side of a relayed connection. */
+
 import type { Socket, SocketHandler } from 'bun'
 import { reportFault } from '../base/faults.ts'
 import type { Address } from '../base/parse/address.ts'
+import type { Backlog } from './backlog.ts'
 import { hasClientLeft } from './departure.ts'
 import type { Side } from './side.ts'
 import type { Turns } from './turns.ts'
@@ -15,6 +17,10 @@ export class SocketSide implements Side {
   /** Called once. */
   onClosed: (() => void) | undefined
   isClosed = false
+  receivedBytes = 0
+  sentBytes = 0
+  /** Accounts for the bytes that the socket has not taken yet. */
+  backlog: Backlog | undefined
   readonly #socket: Socket<SocketSide>
   readonly #turns: Turns
   readonly #unsent: Buffer[] = []
@@ -24,6 +30,8 @@ export class SocketSide implements Side {
   #output: 'open' | 'ending' | 'ended' = 'open'
   #hasInputEnded = false
   #isWaiting = false
+  /** Only a client on this machine can be probed for having left. */
+  #isLocal = true
   #isOtherFull = false
   #isYielding = false
   #isPaused = false
@@ -64,6 +72,23 @@ export class SocketSide implements Side {
     })
   }
 
+  /**
+   * Takes over the connection of a published port, also if that fails. `header` precedes what the
+   * client sends.
+   */
+  static adopt(fd: number, turns: Turns, header?: Buffer): Promise<SocketSide | undefined> {
+    return new Promise(resolve => {
+      const socket = SocketSide.#handlers(turns, side => {
+        side.#isLocal = false
+        if (header !== undefined) side.#early = Buffer.from(header)
+        resolve(side)
+      })
+      // Bun's types lack `fd`.
+      const options = { fd, allowHalfOpen: true, socket } as unknown as Bun.UnixSocketOptions
+      Bun.connect(options).catch(() => resolve(undefined))
+    })
+  }
+
   static #handlers(turns: Turns, onOpen: (side: SocketSide) => void): SocketHandler<SocketSide> {
     return {
       open: socket => {
@@ -92,7 +117,7 @@ export class SocketSide implements Side {
    * is dropped: it has taken that for failed, and may send it again.
    */
   markWaiting(): void {
-    if (this.#isWaiting) return
+    if (this.#isWaiting || !this.#isLocal) return
     this.#isWaiting = true
     if (this.#hasInputEnded) this.#dropIfLeft()
   }
@@ -113,10 +138,12 @@ export class SocketSide implements Side {
   write(bytes: Buffer): void {
     if (this.#output !== 'open') return
     const sent = this.#unsent.length > 0 ? 0 : Math.max(0, this.#socket.write(bytes))
+    this.sentBytes += sent
     if (sent === bytes.length) return
     // The bytes may be a view of a peer's chunk, which is freed after this call.
     this.#unsent.push(Buffer.from(bytes.subarray(sent)))
     this.#other?.pause()
+    this.backlog?.hold(this, bytes.length - sent)
   }
 
   end(): void {
@@ -156,6 +183,7 @@ export class SocketSide implements Side {
   }
 
   #receive(bytes: Buffer): void {
+    this.receivedBytes += bytes.length
     if (!this.#isYielding) this.#isYielding = this.#turns.mustYield(bytes.length, this.#endYield)
     if (this.#other === undefined) this.#early = Buffer.concat([this.#early, bytes])
     else this.#other.write(bytes)
@@ -178,9 +206,11 @@ export class SocketSide implements Side {
   #flush(): void {
     for (let bytes = this.#unsent.shift(); bytes !== undefined; bytes = this.#unsent.shift()) {
       const sent = Math.max(0, this.#socket.write(bytes))
+      this.sentBytes += sent
       if (sent > 0) this.#linger?.refresh()
       if (sent < bytes.length) return void this.#unsent.unshift(bytes.subarray(sent))
     }
+    this.backlog?.release(this)
     const isDone = this.#output !== 'open' && this.#hasInputEnded
     if (isDone || this.#linger !== undefined) return this.#socket.close()
     if (this.#output === 'ending') {
@@ -203,6 +233,7 @@ export class SocketSide implements Side {
     this.isClosed = true
     this.#output = 'ended'
     this.#unsent.length = 0
+    this.backlog?.release(this)
     clearTimeout(this.#linger)
     this.#other?.close()
     this.onClosed?.()

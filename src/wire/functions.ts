@@ -233,5 +233,12 @@ export const functionRoutes = {
 
 export function tcpPortsSchema() {
   const address = t.String({ description: '`host:port`, the same on every node.' })
-  return t.Array(t.Object({ port: t.Number(), address }), { description: 'Its private ports.' })
+  const is_for_tunnels = t.Optional(
+    t.Boolean({
+      description: 'The port is not in `tcp`, so only the users of a node can connect.',
+    }),
+  )
+  return t.Array(t.Object({ port: t.Number(), address, is_for_tunnels }), {
+    description: 'Its private ports.',
+  })
 }

@@ -76,6 +76,7 @@ const pullEventSchema = () =>
       is_local: t.Optional(t.Boolean({ description: 'Other nodes cannot pull it.' })),
       layers: t.Optional(t.String({ description: 'With `store`: the value for `fnd.io/layers`.' })),
       uncovered_volumes: t.Optional(t.Array(t.String())),
+      ports: t.Optional(t.Array(t.Number(), { description: 'The TCP ports of its `EXPOSE`.' })),
       entrypoint: t.Optional(t.Array(t.String(), { description: 'Its `ENTRYPOINT`.' })),
       cmd: t.Optional(t.Array(t.String(), { description: 'Its `CMD`.' })),
     }),

@@ -252,7 +252,10 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     catchUp: linearize,
     fnOfCall: () => undefined,
     routes: store.routes,
-    rules: rulesWith({ ...common, bundles: store.bundles, secrets, isSandboxed: () => false }),
+    rules: rulesWith(
+      { ...common, bundles: store.bundles, secrets, isSandboxed: () => false },
+      store,
+    ),
     rollouts: noRollouts,
     table: { ...accessTable, ...options.rules },
   })

@@ -31,7 +31,13 @@ import { RequestRollouts } from '../request-rollouts.ts'
 import type { Auditor } from './auditor.ts'
 import { withWholeHosts } from './host-reach.ts'
 import { prefers, withNotices } from './notices.ts'
-import { whyAdminOnly, whyForeignCode, whyOutside, withoutQuota } from './reach.ts'
+import {
+  whyAdminOnly,
+  whyForeignCode,
+  whyOutside,
+  whyPortNeedsAdmin,
+  withoutAdminSettings,
+} from './reach.ts'
 import {
   notFoundCodes,
   type Owners,
@@ -57,6 +63,8 @@ export interface Rules {
   /** Adds the settings that the server derives from the state after the command. */
   complete(command: Command, all: readonly Transition[]): Command
   checkLimits(all: readonly Transition[]): void
+  /** `review` includes this check of the ports that the change publishes. */
+  checkPorts(all: readonly Transition[], author: Pick<AdminRequest, 'sees'>): Promise<void>
   /** Returns the notices for the change's author, and the steps that must be added to it. */
   review(
     all: readonly Transition[],
@@ -157,6 +165,14 @@ export class AdminRequest {
     this.#deps.rules.checkLimits(this.#permitted(command))
   }
 
+  /** Rejects with `FndError` unless the caller may publish the change's ports, and they are free. */
+  async checkPorts(command: Command): Promise<void> {
+    const all = transitionsOf(this.#deps, command)
+    const what = all.map(whyPortNeedsAdmin).find(Boolean)
+    if (what !== undefined) this.requireRole('admin', what)
+    await this.#deps.rules.checkPorts(all, this)
+  }
+
   /** Rejects with `FndError` if `propose` would refuse the change. */
   async review(command: Command): Promise<void> {
     await this.#deps.rules.review(this.#permitted(command), this)
@@ -228,7 +244,7 @@ export class AdminRequest {
     const [lasting] = mayBeStale ? await rules.review(this.#permitted(all), this) : [notices]
     const commands = [...stepsIn(given), ...added] as ObjectCommand[]
     const whole: Command = added.length === 0 ? given : { type: 'batch', commands }
-    const limited = this.has('admin') ? whole : mapSteps(whole, withoutQuota)
+    const limited = this.has('admin') ? whole : mapSteps(whole, withoutAdminSettings)
     const command =
       this.app === undefined ? limited : mapSteps(limited, step => withWholeHosts(state, step))
     // The rollback of a deploy that stored nothing has no step that would name its app.

@@ -2,7 +2,9 @@
 
 import { functionSettings } from '../../model/function-settings.ts'
 import { memoryQuotaSetting, quotaMbOf } from '../../model/memory-quota.ts'
+import { allowedPortsSetting, allowsPort, publishedPortsOf } from '../../model/published-ports.ts'
 import { annotationKeyOf } from '../../model/setting.ts'
+import { covers, labelOf } from '../../model/setting-sections/published.ts'
 import { isHttpUrl } from '../../model/setting-types.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { newImagesOf } from '../../store/state/features.ts'
@@ -14,20 +16,47 @@ const { onSuccess, onFailure } = functionSettings.queue
 const bundlePrefix = 'bundle:'
 
 /** Why only an admin may make the change; undefined if others may. */
-export function whyAdminOnly({ before, after }: Transition): string | undefined {
+export function whyAdminOnly(transition: Transition): string | undefined {
+  const { before, after } = transition
   const url = after?.app.syslogUrl ?? ''
   // fnd would write the app's output to any socket of the host, with its own privileges.
   if (url !== before?.app.syslogUrl && /^unix/i.test(url)) return 'a unix socket as syslog_url'
+  const allowed = after?.app.annotations[allowedPortsSetting]
+  if (after !== undefined && allowed !== before?.app.annotations[allowedPortsSetting])
+    return 'changing the ports that an app may publish'
+  const port = whyPortNeedsAdmin(transition)
+  if (port !== undefined) return port
   if (quotaMbOf(before?.app) === quotaMbOf(after?.app)) return undefined
   if (before === undefined) return 'setting a memory quota'
   // A deleted app could be created again without it.
   return after === undefined ? 'deleting an app that has a memory quota' : 'changing a memory quota'
 }
 
-/** Clients send back the quota that they read, which must not undo an admin's concurrent change. */
-export function withoutQuota(command: Command): Command {
+/** An app keeps the ports that it has, and may move them between its services. */
+export function whyPortNeedsAdmin({ before, after, fns }: Transition): string | undefined {
+  const wanted = fns.flatMap(change => publishedPortsOf(change.after?.wanted))
+  if (after === undefined || wanted.length === 0) return undefined
+  const held = [...(before?.fns.values() ?? [])].flatMap(({ fn }) => publishedPortsOf(fn))
+  const claimed = wanted.find(
+    port =>
+      !allowsPort(after.app, port.port) &&
+      !held.some(
+        one => one.port === port.port && one.protocol === port.protocol && covers(one, port),
+      ),
+  )
+  if (claimed === undefined) return undefined
+  const command = `fnd apps update ${after.app.name} --allow-ports ${claimed.port}`
+  return `publishing port ${labelOf(claimed)}, unless an admin has run "${command}",`
+}
+
+/** Clients send back the settings that they read, which must not undo an admin's concurrent change. */
+export function withoutAdminSettings(command: Command): Command {
   if (command.type !== 'app.update' || command.patch.annotations === undefined) return command
-  const { [memoryQuotaSetting]: _, ...annotations } = command.patch.annotations
+  const {
+    [memoryQuotaSetting]: _quota,
+    [allowedPortsSetting]: _ports,
+    ...annotations
+  } = command.patch.annotations
   return { ...command, patch: { ...command.patch, annotations } }
 }
 

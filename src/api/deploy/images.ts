@@ -143,6 +143,7 @@ function progressStream(
           workingDir = '',
           entrypoint = [],
           cmd = [],
+          ports = [],
         }) => {
           const uncovered = uncoveredVolumes({ volumes, workingDir }, volume?.paths)
           finish({
@@ -152,6 +153,7 @@ function progressStream(
             ...(isLocal && { is_local: true }),
             ...(layers && { layers }),
             ...(uncovered.length > 0 && { uncovered_volumes: uncovered }),
+            ...(ports.length > 0 && { ports: [...ports] }),
             ...(entrypoint.length > 0 && { entrypoint: [...entrypoint], cmd: [...cmd] }),
           })
         },

@@ -9,6 +9,7 @@ import {
 import { layersSetting } from '../../model/images/stored-image.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
+import { allowedPortsSetting, publishSetting } from '../../model/published-ports.ts'
 import { pausedSetting } from '../../model/retry-policy.ts'
 import { needsNodeMarker, runtimeSetting } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
@@ -64,6 +65,7 @@ export function differences(old: Stored, wanted: Stored): string[] {
 const unlistedKeys = [
   isolatedSetting,
   allowFromSetting,
+  publishSetting,
   serviceNamesMarker,
   needsNodeMarker,
   sharedPortMarker,
@@ -73,10 +75,11 @@ const unlistedKeys = [
 function networkDifferences(old: Stored, wanted: Stored): string[] {
   const textsOf = ({ annotations = {} }: Stored) => {
     const { isIsolated, allowFrom } = appNetworkOf({ annotations })
-    return { isolated: String(isIsolated), allow_from: allowFrom.join() || 'none' }
+    const publish: string = JSON.parse(annotations[publishSetting] ?? '"none"')
+    return { isolated: String(isIsolated), allow_from: allowFrom.join() || 'none', publish }
   }
   const [before, after] = [textsOf(old), textsOf(wanted)]
-  return (['isolated', 'allow_from'] as const)
+  return (['isolated', 'allow_from', 'publish'] as const)
     .filter(key => before[key] !== after[key])
     .map(key => `${key} ${before[key]} -> ${after[key]}`)
 }
@@ -118,6 +121,7 @@ const unprunable = [
   pausedSetting,
   stoppedSetting,
   memoryQuotaSetting,
+  allowedPortsSetting,
   isolatedSetting,
   serviceNamesMarker,
 ]

@@ -54,6 +54,9 @@ export function projectsApi(
       checkAliases(draft.fns)
       const kept = pruneOnlyChanges(deps, draft)
       if (body.check_required) checkRequired(deps, draft)
+      // A port that is taken must fail the deploy before its first step or trial start.
+      if (body.check_required || !body.dry_run)
+        await deps.adminRequest.checkPorts({ type: 'batch', commands: draft.commands })
       if (body.dry_run) {
         announceRestarts(deps, draft)
         return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })

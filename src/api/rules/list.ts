@@ -17,6 +17,7 @@ import {
 } from './named-volumes.ts'
 import { declaredOrder, runsOneCommand } from './order.ts'
 import { reachablePrimary } from './primary-check.ts'
+import { checkPortClaims, type PortFacts, publishableService } from './published-ports.ts'
 import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
 import { separateReplicas } from './replica-groups.ts'
@@ -36,6 +37,7 @@ const rules: readonly Rule[] = [
   declaredOrder,
   runsOneCommand,
   hasStartCommand,
+  publishableService,
   runsCommands,
   endedCanary,
   removedPaths,
@@ -55,16 +57,23 @@ const rules: readonly Rule[] = [
   memoryLimit,
 ]
 
-export function rulesWith(facts: Facts, reviewFiles?: FileReview, survey?: NetworkSurvey): Rules {
+export function rulesWith(
+  facts: Facts,
+  ports: PortFacts,
+  reviewFiles?: FileReview,
+  survey?: NetworkSurvey,
+): Rules {
   return {
     complete: (command, all) => withVolumeLayouts(command, all, facts),
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
+    checkPorts: (all, author) => checkPortClaims(all, ports, author),
     restartsOf: all => all.flatMap(databaseRestarts),
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
       const notices: Notice[] = []
       for (const rule of rules) for (const one of all) notices.push(...rule(one, facts))
       for (const one of all) notices.push(...allowedApps(one, facts, author))
+      await checkPortClaims(all, ports, author)
       const fns = all.flatMap(one => one.fns)
       if (reviewFiles && fns.length > 0) notices.push(...(await reviewFiles(fns, author.asksFirst)))
       if (survey) for (const one of all) notices.push(...(await reviewNetwork(one, facts, survey)))

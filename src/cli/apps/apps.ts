@@ -1,6 +1,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import { networkAnnotations } from '../../model/app-network.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
+import { allowedPortsSetting } from '../../model/published-ports.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import type { WireNetworkGap, WireTrigger } from '../../wire/objects.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
@@ -21,6 +22,7 @@ import {
 } from './domains.ts'
 import { describeKeys, describeSecrets, exportAdvice } from './losses.ts'
 import { allowFromFlag, networkFields, networkOf, readNetworkGaps } from './network.ts'
+import { allowPortsFlag, type PublishedService, publishedFields, publishedOf } from './published.ts'
 
 interface AppOptions {
   readonly config?: Readonly<Record<string, string>>
@@ -29,6 +31,7 @@ interface AppOptions {
   readonly memoryQuota?: number | ''
   readonly isolated?: boolean
   readonly allowFrom?: readonly string[]
+  readonly allowPorts?: string
 }
 
 export function addApps(program: CliCommand): void {
@@ -86,14 +89,15 @@ function addShow(apps: CliCommand): void {
   apps
     .command('show')
     .alias('inspect')
-    .description('show an app with its domains, config and annotations')
+    .description('show an app with its domains, published ports, config and annotations')
     .argument('<app>', 'app name')
     .example('fnd apps show shop', 'show the app shop')
     .run(async (session, name: string) => {
       const found = await requireApp(session.client, name)
       const [app = found] = await withQuotaUse(session.client, [found])
       const domains = domainsOf(await listTriggers(session.client, app.id))
-      const fns = domains.length === 0 ? [] : await listFns(session.client, app.id)
+      const fns = await listFns(session.client, app.id)
+      const published = publishedOf(fns)
       const names = new Map(fns.map(({ id, name }) => [id, name]))
       const gaps = await readNetworkGaps(session.client, app)
       const shown = {
@@ -101,8 +105,9 @@ function addShow(apps: CliCommand): void {
         ...networkOf(app),
         ...(gaps.length > 0 && { network_gaps: gaps }),
         ...(domains.length > 0 && { domains }),
+        ...(published.length > 0 && { published }),
       }
-      await session.print(shown, () => describeApp(app, domains, names, gaps))
+      await session.print(shown, () => describeApp(app, domains, names, gaps, published))
     })
 }
 
@@ -209,13 +214,19 @@ function withAppOptions(command: CliCommand): CliCommand {
       'admit this app to its private ports; repeatable; replaces the list; "" for none',
       allowFromFlag,
     )
+    .option(
+      '--allow-ports <ports>',
+      'ports that its deployers may publish, such as 2200-2299; repeatable; replaces the list; "" for none; admins only',
+      allowPortsFlag,
+    )
 }
 
 function appFieldsFrom(options: AppOptions): BodyOf<'PUT /v2/apps/:app_id'> {
-  const { annotation, memoryQuota, isolated, allowFrom } = options
+  const { annotation, memoryQuota, isolated, allowFrom, allowPorts } = options
   const annotations = {
     ...annotation,
     ...(memoryQuota !== undefined && { [memoryQuotaSetting]: memoryQuota }),
+    ...(allowPorts !== undefined && { [allowedPortsSetting]: allowPorts }),
     ...networkAnnotations(isolated, allowFrom),
   }
   return {
@@ -230,11 +241,13 @@ function describeApp(
   domains: readonly Domain[],
   fnNames: ReadonlyMap<string, string>,
   gaps: readonly WireNetworkGap[],
+  published: readonly PublishedService[],
 ): string {
   return formatFields([
     ['name', app.name],
     ['id', app.id],
     ...domainFields(domains, fnNames),
+    ...publishedFields(app, published),
     ...(app.syslog_url === undefined ? [] : [['syslog', app.syslog_url] as const]),
     ...quotaFields(app),
     ...networkFields(app, gaps),

@@ -117,7 +117,7 @@ const network = {
     'they decide [what is public](../topics/compose.md#what-is-public)',
   ),
   'ports.published ports.name ports.mode ports.app_protocol': ignored(
-    "visitors arrive at fnd's own ports, by host name",
+    "visitors arrive at fnd's own ports, by host name; `x-fnd.publish` opens others",
   ),
   expose: ignored('the other services reach every TCP port'),
   hostname: applied(

@@ -1,10 +1,12 @@
 /** Translates a stack of Compose files into the project that a deploy takes. Pure. */
+
 import { basename } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { isBelow } from '../../bundler/platform.ts'
 import { mountText } from '../../model/container-setting-types.ts'
 import { functionSettings } from '../../model/function-settings.ts'
+import { listedPortsKey } from '../../model/tunnel-ports.ts'
 import { printable } from '../output/terminal-text.ts'
 import type { FuncFile } from '../project/format.ts'
 import type { Project, ProjectFn } from '../project/load.ts'
@@ -19,7 +21,7 @@ import { containerFields } from './translate/container.ts'
 import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
 import { lifeFields } from './translate/life.ts'
-import { privateFields, proxyAdvice, publicFields } from './translate/ports.ts'
+import { listedPortsOf, privateFields, proxyAdvice, publicFields } from './translate/ports.ts'
 import { aliasesOf, dependenciesOf, isJob, isPresumed } from './translate/relations.ts'
 import {
   checked,
@@ -131,7 +133,11 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     }) as Fields['file_modes'],
     // A job may have inherited `ports` from the service whose image it uses.
     ...(isOneShot ? privateFields : publicFields(name, service, own)),
-    annotations: { ...own.annotations, [uploadsKey]: mounts.uploads.sort().join() },
+    annotations: {
+      ...own.annotations,
+      [uploadsKey]: mounts.uploads.sort().join(),
+      [listedPortsKey]: isOneShot ? '' : listedPortsOf(service),
+    },
   }
   const set = Object.entries(fields).filter(([, value]) => value !== undefined && value !== '')
   return {

@@ -1,4 +1,5 @@
 /** The list of what is public, with which the deploy of a Compose file ends. */
+import { describePublished, publishSetting } from '../../model/published-ports.ts'
 import { privateSetting } from '../../model/settings.ts'
 import { processNotes } from '../apps/processes.ts'
 import type { FndClient } from '../client.ts'
@@ -11,6 +12,8 @@ export interface PublicService {
   readonly service: string
   readonly urls: readonly string[]
   readonly needs_token: boolean
+  /** Its published ports, such as `2222/tcp -> 22`. */
+  readonly ports?: readonly string[]
 }
 
 /** The services that an app has on the server. */
@@ -33,8 +36,12 @@ export async function fetchExposure(client: FndClient, app: string): Promise<Exp
         endpointOf(one, httpEndpoint) ?? one.source,
       ])
     const needs_token = fn.annotations?.[privateSetting] === true
-    if (urls.length === 0 || (await refusesCalls(client, fn.id))) closed.push(fn.name)
-    else open.push({ service: fn.name, urls, needs_token })
+    const ports = describePublished(fn.annotations)
+    const servesHttp = urls.length > 0 && !(await refusesCalls(client, fn.id))
+    const web = { service: fn.name, urls: servesHttp ? urls : [], needs_token }
+    if (ports.length > 0) open.push({ ...web, ports })
+    else if (servesHttp) open.push(web)
+    else closed.push(fn.name)
   }
   return { open, closed }
 }
@@ -50,10 +57,11 @@ export function describePublic(
   deployed: readonly Deployed[],
   { open, closed }: Exposure,
 ): string[] {
-  const rows = open.map(({ service, urls, needs_token }): Row => {
+  const rows = open.map(({ service, urls, needs_token, ports = [] }): Row => {
     const isOrphan = !fns.some(one => one.name === service)
-    const remarks = [needs_token && '(needs a token)', isOrphan && '(not in the file)']
-    return [service, [...urls, ...remarks].filter(Boolean).join('  ')]
+    const token = needs_token && urls.length > 0 && '(needs a token)'
+    const texts = [...urls, token, ...ports, isOrphan && '(not in the file)']
+    return [service, texts.filter(Boolean).join('  ')]
   })
   return [
     ...deployed.flatMap(one => [...processNotes(one), ...hostNotes(one), ...prefixNotes(one)]),
@@ -71,8 +79,13 @@ export function describePlannedPublic({ fns }: Project): string[] {
     .map(
       ({ name, fields: { port, host = [] } }): Row => [name, [`port ${port}`, ...host].join('  ')],
     )
-  const closed = fns.filter(one => !isPublished(one))
-  return listOf(closed, 'public, if the port speaks HTTP', rows)
+  const ports = fns.flatMap(({ name, fields: { publish } }): Row[] =>
+    publish ? [[name, describePublished({ [publishSetting]: publish }).join('  ')]] : [],
+  )
+  const closed = fns.filter(one => !isPublished(one) && !one.fields.publish)
+  const web = listOf(closed, 'public, if the port speaks HTTP', rows)
+  if (ports.length === 0) return web
+  return [...web.filter(line => line !== 'public: nothing'), ...listOf([], 'published', ports)]
 }
 
 function isPublished({ fields }: ProjectFn): boolean {

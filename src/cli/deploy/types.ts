@@ -87,6 +87,8 @@ export interface Deployed {
   readonly has_web?: false
   /** Its private ports, each with its `host:port`. */
   readonly tcp?: readonly { readonly port: number; readonly address: string }[]
+  /** Its published ports, such as `2222/tcp -> 22`. */
+  readonly published?: readonly string[]
   /** Absent if the server is too old to keep versions. */
   readonly version?: number
   /** The version's own URL and share of calls, if it did not become the current version. */

@@ -25,7 +25,7 @@ const fields = new Map([
   ...Object.entries(ownFields),
 ])
 
-const listFields = ['volumes', 'tcp', 'include', 'exclude']
+const listFields = ['volumes', 'tcp', 'publish', 'proxy_protocol', 'include', 'exclude']
 const switches = ['private', 'keep_prefix', 'share_host', 'spa', 'always_on', 'async', 'init']
 
 /** Advice has one of these before a flag. In a quoted command, a flag follows other words. */

@@ -150,6 +150,8 @@ const func = {
   cpus,
   processes: pairs(settings.processes),
   tcp: joined(settings.tcp),
+  publish: joined(settings.publish),
+  proxy_protocol: joined(settings.proxy_protocol),
   volumes: joined(settings.volumes),
   named_volumes: joined(settings.named_volumes),
   tmpfs: orIgnored(joined(settings.tmpfs)),

@@ -37,7 +37,8 @@ const pointers: readonly Pointer[] = [
   {
     words: ['ports', 'expose'],
     beside: 'port',
-    advice: "write port for an image's HTTP port, or tcp for private ports",
+    advice:
+      "write port for an image's HTTP port, tcp for private ports, or publish for public ones",
   },
   {
     words: ['release', 'releasecommand', 'predeploy', 'predeploycommand'],

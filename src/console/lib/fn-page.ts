@@ -14,6 +14,9 @@ export function takesCalls(
   hasTrigger: boolean,
 ): boolean {
   if (fn.annotations?.['fnd.io/run-once'] === true) return false
-  const hasPrivatePorts = fn.tcp !== undefined || fn.annotations?.['fnd.io/any-port'] === true
+  const hasPrivatePorts =
+    fn.tcp !== undefined ||
+    fn.annotations?.['fnd.io/any-port'] === true ||
+    fn.annotations?.['fnd.io/publish'] !== undefined
   return !hasPrivatePorts || (fn.serves_http ?? hasTrigger)
 }

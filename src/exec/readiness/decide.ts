@@ -7,6 +7,8 @@ import type { Reaction } from './protocol.ts'
 export interface ReadinessFacts {
   readonly tcpPorts: readonly number[]
   readonly opensAnyPort: boolean
+  /** The service publishes UDP, and has no TCP port to wait for. */
+  readonly hasOnlyUdp?: boolean
   /** The setting `port`. */
   readonly namedPort: number | undefined
   /** The value of `$PORT`, which fnd chooses if no port is named. */
@@ -68,8 +70,8 @@ export function decideReadiness(facts: ReadinessFacts): Step | Admission {
   return typeof http === 'boolean' ? admissionOf(facts, http) : http
 }
 
-export function hasPrivatePorts({ tcpPorts, opensAnyPort }: ReadinessFacts): boolean {
-  return opensAnyPort || tcpPorts.length > 0
+export function hasPrivatePorts({ tcpPorts, opensAnyPort, hasOnlyUdp }: ReadinessFacts): boolean {
+  return opensAnyPort || tcpPorts.length > 0 || hasOnlyUdp === true
 }
 
 function waitsOf({ tcpPorts, opensAnyPort, namedPort }: ReadinessFacts): Wait[] {

@@ -104,6 +104,7 @@ class ServiceStart {
     return {
       tcpPorts,
       opensAnyPort,
+      hasOnlyUdp: isService === true && service.tcpPorts?.length === 0,
       namedPort: service.port,
       port: this.#options.port,
       hasHealthPath: this.#options.healthPath !== undefined,

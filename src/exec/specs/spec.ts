@@ -4,7 +4,13 @@ import { createHash } from 'node:crypto'
 import { functionSettings } from '../../model/function-settings.ts'
 import type { PlacedMount } from '../../model/named-volumes/layout.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { hasPrivatePorts, instanceCountOf, opensAnyPort } from '../../model/private-ports.ts'
+import {
+  hasPrivatePorts,
+  impliedPortsOf,
+  instanceCountOf,
+  opensAnyPort,
+  tcpPortsOf,
+} from '../../model/private-ports.ts'
 import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
 import { needsEmptyVolume } from '../../model/services/replica-groups.ts'
 import { holdsState } from '../../model/services/stateful.ts'
@@ -109,7 +115,8 @@ function optionsKeyOf({ subpath = '', isSynced, ignored = [] }: PlacedMount): st
 /** `any-port` is left out where it does not apply, so that the drivers need not ask again. */
 function serviceSettingsOf(fn: Fn): NonNullable<FnSpec['service']> {
   const { opensAnyPort: _, ...settings } = readSettings(functionSettings.service, fn.annotations)
-  return opensAnyPort(fn) ? { ...settings, opensAnyPort: true } : settings
+  if (opensAnyPort(fn)) return { ...settings, opensAnyPort: true }
+  return impliedPortsOf(fn) === undefined ? settings : { ...settings, tcpPorts: tcpPortsOf(fn) }
 }
 
 /** A new key replaces the instances, so it leaves out the limits that fnd applies from outside. */

@@ -2,6 +2,7 @@
 
 import { isolatedSetting, serviceNamesMarker } from '../app-network.ts'
 import { memoryQuotaSetting } from '../memory-quota.ts'
+import { allowedPortsSetting } from '../published-ports.ts'
 import { finishedMarker } from '../services/finished.ts'
 import { invokeKeySetting, jwtKeySetting, privateSetting } from '../settings.ts'
 
@@ -36,6 +37,7 @@ export function revertValues(before: Strings, after: Strings, now: Strings): Rev
 
 function whyProtected(key: string, value = 'false'): string | undefined {
   if (key === memoryQuotaSetting) return 'a rollback changes no quota'
+  if (key === allowedPortsSetting) return 'a rollback changes no permission'
   return protections.includes(key) && value !== 'false'
     ? 'a rollback lifts no protection'
     : undefined

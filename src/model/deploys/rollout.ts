@@ -2,6 +2,8 @@
 
 import { allSettings, functionSettings, isApiField } from '../function-settings.ts'
 import type { App, Config, Fn } from '../objects.ts'
+import { impliedPortsOf } from '../private-ports.ts'
+import { publishSetting } from '../published-ports.ts'
 import { hasNoMemoryLimit } from '../services/memory-limit.ts'
 import { needsEmptyVolume, replicaGroupSetting } from '../services/replica-groups.ts'
 import { annotationKeyOf } from '../setting.ts'
@@ -69,7 +71,10 @@ export function served<R extends Stored>(route: R): R {
       [replicaGroupSetting]: route.fn.annotations[replicaGroupSetting],
     })
   const isKept = (key: string): boolean =>
-    restartingKeys.has(key) || (isGroupKept && key === replicaGroupSetting)
+    restartingKeys.has(key) ||
+    (isGroupKept && key === replicaGroupSetting) ||
+    // The old instances have the private ports that their own `publish` implied.
+    key === publishSetting
   const merged = [
     ...Object.entries(route.fn.annotations).filter(([key]) => !isKept(key)),
     ...Object.entries(annotations).filter(([key]) => isKept(key)),
@@ -115,6 +120,8 @@ export function workersRouteOf(route: Stored): Stored {
 export function instanceIdentityOf({ app, fn }: Stored): string {
   const settings = [...restartingKeys].map(key => fn.annotations[key])
   if (needsEmptyVolume(fn.annotations)) settings.push('empty volume')
+  const implied = impliedPortsOf(fn)
+  if (implied !== undefined) settings.push(`published ${implied}`)
   const config = { ...app.config, ...fn.config }
   const variables = Object.keys(config)
     .sort()

@@ -1,6 +1,7 @@
 /** Which services of an app are the members of a replica group. Pure. */
 
 import { annotationKeyOf, type Setting } from '../setting.ts'
+import { published } from '../setting-sections/published.ts'
 import { type PrimaryCheck, replicas } from '../setting-sections/replicas.ts'
 import { service } from '../setting-sections/service.ts'
 import { volume } from '../setting-sections/volume.ts'
@@ -63,7 +64,10 @@ export function needsEmptyVolume(annotations: Values): boolean {
   if (!annotations?.[replicaGroupSetting]) return false
   const has = (setting: Setting): boolean =>
     !['', 'false'].includes(String(annotations[annotationKeyOf(setting)] ?? ''))
-  const hasPorts = has(service.tcpPorts) || (has(service.opensAnyPort) && !has(service.isOneShot))
+  const hasPorts =
+    has(service.tcpPorts) ||
+    has(published.ports) ||
+    (has(service.opensAnyPort) && !has(service.isOneShot))
   return hasPorts && !has(volume.paths) && !has(volume.layout)
 }
 

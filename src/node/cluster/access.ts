@@ -14,10 +14,12 @@ import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import { PeerMethod, silentMembers } from '../../cluster/link/peer-method.ts'
 import type { Config } from '../../config/config.ts'
 import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
+import type { OpenAddresses } from '../../health/addresses.ts'
 import { Rotation } from '../../keys/rotation.ts'
 import { type AnnounceNames, openAnnouncements } from '../../network/announce.ts'
 import type { AppNetworks } from '../../network/app-networks.ts'
 import { type NetworkSurvey, openNetworkSurvey } from '../../network/survey.ts'
+import { openPortSurvey } from '../../ports/published/survey.ts'
 import { fnIdOf } from '../../queue/envelope.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import { databaseWarnings } from '../../volumes/outside/databases.ts'
@@ -49,6 +51,7 @@ export function openAccess(deps: {
   readonly rollouts: RolloutService
   readonly exec: ExecNode
   readonly networks: AppNetworks
+  readonly addresses: OpenAddresses
 }): AccessNode {
   const { config, log, cluster, handlers, catchUp, exec } = deps
   const { store, state, peers, readBarrier, keys } = cluster
@@ -80,6 +83,7 @@ export function openAccess(deps: {
   const isSandboxed = () => exec.driver.isolation().level === 'namespaces'
   const facts = { state, bundles: store.bundles, secrets: cluster.secrets, isSandboxed }
   const survey = openNetworkSurvey(cluster, deps.networks)
+  const ports = { routes: store.routes, survey: openPortSurvey(cluster, deps) }
   const guard = new Guard({
     config,
     state,
@@ -92,7 +96,7 @@ export function openAccess(deps: {
     rollouts: deps.rollouts,
     discards,
     routes: store.routes,
-    rules: rulesWith(facts, openFileReview(cluster, exec, discards), survey),
+    rules: rulesWith(facts, ports, openFileReview(cluster, exec, discards), survey),
     fnOfCall(id) {
       const row = idForm.test(id) ? store.queue.call(id) : undefined
       return row && fnIdOf(row.fnId)

@@ -71,7 +71,17 @@ export function openDispatchers(
     }),
   )
   const access = opening.use(
-    openAccess({ config, log, cluster, handlers, catchUp, rollouts, exec, networks }),
+    openAccess({
+      config,
+      log,
+      cluster,
+      handlers,
+      catchUp,
+      rollouts,
+      exec,
+      networks,
+      addresses: node.addresses,
+    }),
   )
   const hold = new QueueHold(cluster, config.dataDir)
   const queue = opening.use(

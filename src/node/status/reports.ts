@@ -9,8 +9,8 @@ import type { FnSpec, Isolation } from '../../exec/driver.ts'
 import type { OpenAddresses } from '../../health/addresses.ts'
 import type { DiskSpace } from '../../health/disk.ts'
 import type { MetricSources, RaftPeerStats, RaftStats } from '../../metrics/sources.ts'
-import { describeTcpPorts } from '../../model/private-ports.ts'
 import { holdsState } from '../../model/services/stateful.ts'
+import { describeAddresses } from '../../model/tunnel-ports.ts'
 import type { Firewall } from '../../network/firewall.ts'
 import type { Processes } from '../../processes/open.ts'
 import { doctorChecks, firewallCheck } from '../../status/doctor.ts'
@@ -84,7 +84,7 @@ async function describeFn(deps: ReportDeps, fnId: string): ReturnType<NodeReport
     },
     is_service: serviceOf(store, route.fn) !== undefined,
     is_static: spec.staticSite !== undefined,
-    tcp: spec.isService ? describeTcpPorts(route.fn) : undefined,
+    tcp: spec.isService ? describeAddresses(route.fn) : undefined,
     holds_state: holdsState(route.fn),
     last_exit: lastExit && {
       reason: lastExit.reason,

@@ -12,11 +12,13 @@ import {
 } from '../../../model/app-network.ts'
 import { storedHashesOf } from '../../../model/images/stored-image.ts'
 import type { Annotations } from '../../../model/objects.ts'
+import { publishedPortsIn, publishedPortsOf } from '../../../model/published-ports.ts'
 import { hostsOf } from '../../../model/routing/hosts.ts'
+import { labelOf, overlaps } from '../../../model/setting-sections/published.ts'
 import { restoringSetting } from '../../../model/settings.ts'
 import type { FndClient } from '../../client.ts'
 import { hasCommandVersion } from '../../deploy/old-servers/features.ts'
-import { listApps, listTriggers } from '../../objects.ts'
+import { listApps, listFns, listTriggers } from '../../objects.ts'
 import { tooOldError } from '../../provenance.ts'
 import type { OpenedPoint } from '../point.ts'
 import { findTakenHost, mountedVolumes } from './plan.ts'
@@ -95,6 +97,24 @@ export async function checkHostsAreFree(client: FndClient, saved: SavedApp): Pro
     throw new CliError('failed', `the app ${other} now has ${taken}; nothing was changed`, {
       hint: 'remove that host name from it, or restore a copy without host names by --as <name>',
     })
+  }
+}
+
+/** The server would refuse such a port too, but only after the app has been stopped. */
+export async function checkPortsAreFree(client: FndClient, saved: SavedApp): Promise<void> {
+  const wanted = saved.fns.flatMap(({ fn }) => publishedPortsOf(fn))
+  if (wanted.length === 0) return
+  for (const app of (await listApps(client)).filter(({ name }) => name !== saved.app.name)) {
+    for (const { name, annotations } of await listFns(client, app.id)) {
+      const taken = publishedPortsIn(annotations).find(its =>
+        wanted.some(one => overlaps(one, its)),
+      )
+      if (taken === undefined) continue
+      const message = `${app.name}/${name} now publishes port ${labelOf(taken)}; nothing was changed`
+      throw new CliError('failed', message, {
+        hint: 'remove that port from it, or restore a copy without published ports by --as <name>',
+      })
+    }
   }
 }
 

@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { SavedApp, SavedFn, SecretValues } from '../../../backup/one-app/saved-app.ts'
 import { layersSetting } from '../../../model/images/stored-image.ts'
 import type { Trigger } from '../../../model/objects.ts'
+import { publishSetting } from '../../../model/published-ports.ts'
 import { hostsOf, shareHostSetting } from '../../../model/routing/hosts.ts'
 import { digestSetting } from '../../../model/settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
@@ -35,6 +36,7 @@ export async function writeObjects(
   await writeSecrets(session, { app_id }, saved.secrets)
   await writeLogins(client, app_id, saved)
   await writePendingSecrets(client, app_id, saved)
+  await releasePorts(session, saved, present)
   const restored = new Map<string, SavedFn>()
   for (const one of saved.fns) {
     const old = present.fns.find(({ name }) => name === one.fn.name)
@@ -45,6 +47,18 @@ export async function writeObjects(
   }
   await writeTriggers(client, app_id, restored)
   return restored
+}
+
+/** In the backup, a published port may belong to another service of the app. */
+async function releasePorts(session: Session, saved: SavedApp, present: PresentApp): Promise<void> {
+  for (const { fn } of saved.fns) {
+    const old = present.fns.find(({ name }) => name === fn.name)
+    const ports = old?.annotations?.[publishSetting]
+    if (!old || ports === undefined || JSON.stringify(ports) === fn.annotations[publishSetting])
+      continue
+    const body = { annotations: { [publishSetting]: '' } }
+    await changeAndFollow(session, 'PUT /v2/fns/:fn_id', { fn_id: old.id, body })
+  }
 }
 
 async function endCanary(session: Session, fn_id: string): Promise<void> {

@@ -5,6 +5,7 @@ import { parseExact } from '../../../base/parse/json-text.ts'
 import { appNetworkOf, isolatedSetting, serviceNamesMarker } from '../../../model/app-network.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../../model/objects.ts'
 import { privateAddressOf, referenceTo, tcpPortsOf } from '../../../model/private-ports.ts'
+import { describePublished, publishSetting } from '../../../model/published-ports.ts'
 import {
   defaultHostSetting,
   hostSetting,
@@ -50,10 +51,13 @@ export function copyOf(saved: SavedApp, name: string, present: PresentApp): Save
       const text = annotations[key]
       if (text?.startsWith(original)) annotations[key] = `"${name}/${text.slice(original.length)}`
     }
-    const fnId = present.fns.find(fn => fn.name === one.fn.name)?.id
+    const { id: fnId, annotations: own } = present.fns.find(fn => fn.name === one.fn.name) ?? {}
+    // A published port belongs to one service, so a copy has only those that it was given.
+    if (own?.[publishSetting] === undefined) delete annotations[publishSetting]
+    else annotations[publishSetting] = JSON.stringify(own[publishSetting])
     const triggers = one.triggers.map(trigger => {
-      const own = present.triggers.find(it => it.fn_id === fnId && it.name === trigger.name)
-      return withHostsOf(own, trigger)
+      const kept = present.triggers.find(it => it.fn_id === fnId && it.name === trigger.name)
+      return withHostsOf(kept, trigger)
     })
     return { ...one, fn: { ...one.fn, id: '', annotations }, triggers }
   }
@@ -159,6 +163,10 @@ export function describeLosses(saved: SavedApp, present: PresentApp): string[] {
     const now = present.fns.find(one => one.name === fn.name)
     if (now?.annotations?.[privateSetting] === true && fn.annotations[privateSetting] !== 'true')
       lines.push(`makes ${name}/${fn.name} public, because it is not private in the backup`)
+    const known = describePublished(now?.annotations)
+    const opened = describePublished(valuesOf(fn.annotations)).filter(one => !known.includes(one))
+    if (opened.length > 0 && present.app)
+      lines.push(`publishes ${opened.join(', ')} of ${name}/${fn.name}`)
   }
   const mounted = saved.fns
     .filter(({ fn }) => mountsVolume(fn.annotations))

@@ -34,6 +34,7 @@ import type { OpenedSource } from '../source.ts'
 import {
   checkHostsAreFree,
   checkIsNotRestoring,
+  checkPortsAreFree,
   checkServer,
   findLoss,
   fitToServer,
@@ -84,6 +85,7 @@ export async function restoreApp(
   const present = await findPresent(client, name)
   const saved = await fitToServer(client, isCopy ? copyOf(original, name, present) : original)
   await checkHostsAreFree(client, saved)
+  await checkPortsAreFree(client, saved)
 
   const createdAt = new Date(backup.head.createdMs).toISOString()
   const warnings = [...warningsOf(backup, original), ...findOldAddresses(original, present)]

@@ -2,6 +2,7 @@
  * A missing file may be what gave a service its domain, or what kept it private. A deploy without
  * that file therefore leaves the addresses of all services as they are. Pure.
  */
+import { proxyProtocolSetting, publishSetting } from '../../../model/published-ports.ts'
 import { portSetting } from '../../../model/services/visitors.ts'
 import { jwtKeySetting, privateSetting } from '../../../model/settings.ts'
 import type { WireFn, WireTrigger } from '../../../wire/objects.ts'
@@ -22,6 +23,7 @@ export function withDeployedAddresses(
     const fields: Fields = {
       ...fn.fields,
       ...privateFields,
+      publish: undefined,
       ...(own && keptFields(own, triggers, fn.fields)),
     }
     const set = Object.entries(fields).filter(([, value]) => value !== undefined)
@@ -37,6 +39,8 @@ function keptFields(stored: WireFn, triggers: readonly WireTrigger[], given: Fun
   const jwtKey = annotations[jwtKeySetting]
   return {
     port: annotations[portSetting] as number | undefined,
+    publish: annotations[publishSetting] as string | undefined,
+    proxy_protocol: annotations[proxyProtocolSetting] as string | undefined,
     ...(annotations[privateSetting] === true && { private: true }),
     ...(typeof jwtKey === 'string' && { jwt_key: escapeVariables(jwtKey) }),
     // A service may look like a job only because its `ports` are in the missing file.

@@ -1,4 +1,9 @@
 /** Decides whether a service is public, and at which port. Pure. */
+import { formatAddress } from '../../../base/parse/address.ts'
+import { databaseWarningOf, isOnlyLocal } from '../../../model/published-ports.ts'
+import { databasePorts } from '../../../model/services/known-ports.ts'
+import { published } from '../../../model/setting-sections/published.ts'
+import { tunnelPortsMax } from '../../../model/tunnel-ports.ts'
 import { anyOf } from '../patterns.ts'
 import type { Value } from '../spec/value.ts'
 import type { Fields } from './settings.ts'
@@ -10,10 +15,6 @@ const databaseImage = anyOf(`
   elasticsearch opensearch solr meilisearch typesense qdrant weaviate chroma
   clickhouse(-server)? couchdb influxdb questdb neo4j arangodb surrealdb rethinkdb cassandra
   scylla cockroach etcd zookeeper (cp-)?kafka rabbitmq nats`)
-const databasePorts = [
-  1433, 1521, 2181, 2379, 3306, 5432, 5984, 6379, 6432, 7687, 9042, 9200, 9300, 11_211, 26_257,
-  27_017, 33_060,
-]
 /** FTP, SSH, mail, DNS, LDAP and message brokers. */
 const otherProtocolPorts = [
   21, 22, 25, 53, 110, 143, 389, 465, 587, 636, 993, 995, 1025, 1883, 2222, 4222, 5672, 8883, 9092,
@@ -36,6 +37,8 @@ interface Published {
   /** It is bound to one address of the host, such as 127.0.0.1. */
   readonly isLocal: boolean
   readonly whyPrivate: string | undefined
+  /** The same as an entry of `publish`; undefined if that cannot be what the user wants. */
+  readonly entry: string | undefined
 }
 
 function publishedOf(service: Value, item: Value): Published | undefined {
@@ -45,7 +48,7 @@ function publishedOf(service: Value, item: Value): Published | undefined {
   const protocol = item.textOf('protocol') ?? 'tcp'
   const isDatabase = databaseImage.test(imageNameOf(service)) || databasePorts.includes(port)
   const reasons = [
-    protocol !== 'tcp' && 'fnd carries only TCP, also between services',
+    protocol !== 'tcp' && 'it is not TCP',
     isDatabase && 'it belongs to a database',
     otherProtocolPorts.includes(port) && 'it does not speak HTTP',
     debuggerPorts.includes(port) && 'it belongs to a debugger',
@@ -57,7 +60,65 @@ function publishedOf(service: Value, item: Value): Published | undefined {
     label: protocol === 'tcp' ? target : `${target}/${protocol}`,
     isLocal: !['0.0.0.0', '::'].includes(item.textOf('host_ip') ?? '::'),
     whyPrivate: reasons.find(Boolean) || undefined,
+    entry: entryOf(item, port),
   }
+}
+
+function entryOf(item: Value, port: number): string | undefined {
+  const [target = '', protocol = 'tcp'] = [item.textOf('target'), item.textOf('protocol')]
+  // Docker would choose a free port, but a published one is the same on every node.
+  const outer = item.textOf('published')?.replace(/^0$/, '') || target
+  if (tlsPorts.includes(port) || (protocol === 'tcp' && ['80', '443'].includes(outer)))
+    return undefined
+  const given = item.textOf('host_ip')?.replace(/^(?:0\.0\.0\.0|::)$/, '')
+  const host = debuggerPorts.includes(port) ? '127.0.0.1' : given
+  const prefix = host ? formatAddress({ host, port }).replace(/\d+$/, '') : ''
+  const entry = `${prefix}${outer}:${target}${protocol === 'tcp' ? '' : `/${protocol}`}`
+  return published.ports.type.parse(entry)
+}
+
+/** Whether `publish` leads to the entry's port already. */
+function isPublishedBy({ publish = '' }: Fields, { port, label }: Published): boolean {
+  const protocol = label.split('/')[1] ?? 'tcp'
+  const all = published.ports.type.read(publish) ?? []
+  return all.some(one => one.target === port && one.protocol === protocol)
+}
+
+/** The line keeps what `publish` has, because it replaces that line. */
+function publishAdvice(
+  name: string,
+  own: Fields,
+  closed: readonly Published[],
+): string | undefined {
+  const { type } = published.ports
+  const entries = own.publish ? own.publish.split(',') : []
+  const labels: string[] = []
+  for (const { entry, label } of closed) {
+    if (entry === undefined || type.read([...entries, entry].join()) === undefined) continue
+    entries.push(entry)
+    labels.push(label)
+  }
+  if (labels.length === 0) return undefined
+  const line = `publish: [${entries.map(one => `'${one}'`).join(', ')}]`
+  const where =
+    Object.keys(own).length === 0 ? `to the service: x-fnd: {${line}}` : `under its x-fnd: ${line}`
+  const verb = own.publish ? 'write this' : 'add this line'
+  return `${name}: to open ${labels.length === 1 ? 'port' : 'ports'} ${labels.join(', ')} on every node, ${verb} ${where}`
+}
+
+/** The TCP ports in `ports`, which get an address for tunnels. */
+export function listedPortsOf(service: Value): string {
+  const items = service.itemsOf('ports').filter(one => (one.textOf('protocol') ?? 'tcp') === 'tcp')
+  const targets = items.map(one => one.textOf('target') ?? '').filter(one => /^\d+$/.test(one))
+  return [...new Set(targets)].slice(0, tunnelPortsMax).join()
+}
+
+/** The server knows a database only by its usual port. */
+function warnOfDatabase(name: string, service: Value, { publish = '' }: Fields): void {
+  const open = (published.ports.type.read(publish) ?? []).filter(one => !isOnlyLocal(one))
+  if (!databaseImage.test(imageNameOf(service))) return
+  for (const one of open.filter(({ target }) => !databasePorts.includes(target)))
+    service.origin.scope.reading.notes.add(`warning: ${databaseWarningOf(name, one)}`)
 }
 
 export const privateFields: Fields = {
@@ -80,13 +141,17 @@ export function publicFields(name: string, service: Value, own: Fields): Fields 
   const port = hasHost || open.length > 0 ? chosen : undefined
   const candidates = new Set(all.flatMap(one => (one.whyPrivate ? [] : one.port)))
   const remedy = candidates.size > 1 ? 'x-fnd.host and x-fnd.port make' : 'x-fnd.host makes'
-  for (const one of all.filter(({ label }) => label !== String(port))) {
+  const closed = all.filter(one => one.label !== String(port) && !isPublishedBy(own, one))
+  for (const one of closed) {
     const otherwise =
       port !== undefined
         ? `a service has one public port, here ${port}; x-fnd.port chooses another`
         : `it is bound to one address of the host; ${remedy} it public`
     notes.add(`${name}: port ${one.label} stays private, because ${one.whyPrivate ?? otherwise}`)
   }
+  const advice = publishAdvice(name, own, closed)
+  if (advice !== undefined) notes.add(advice)
+  warnOfDatabase(name, service, own)
   if (port !== undefined) return { port }
   if (hasHost || own.port || own.path || own.triggers?.length) {
     const fix = 'to make it public, list a web port in ports, or set both host and port here'

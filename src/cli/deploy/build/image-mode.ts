@@ -30,6 +30,7 @@ const serviceSettings = [
   'fnd.io/keep-image-volumes',
   'fnd.io/port',
   'fnd.io/tcp',
+  'fnd.io/publish',
   'fnd.io/any-port',
   'fnd.io/run-once',
   'fnd.io/health-command',

@@ -14,6 +14,7 @@ import {
   ownImageDomain,
 } from '../../../model/images/stored-image.ts'
 import type { DeclaredVolumes } from '../../../model/images/volumes.ts'
+import { exposedPortsOf } from '../../../model/tunnel-ports.ts'
 import type { SavedImage } from '../../../store/bundles/images/saved.ts'
 import { runTool } from '../../project/run-tool.ts'
 import type { Session } from '../../session.ts'
@@ -30,6 +31,8 @@ import type { ImageBuild, StoredBuild } from './inputs.ts'
 import { StageReader } from './stages.ts'
 
 export interface LocalImage extends DeclaredVolumes, ImageProgram {
+  /** The TCP ports of its `EXPOSE`. */
+  readonly ports: readonly number[]
   readonly id: string
   /** An image for several platforms reports that of this machine. */
   readonly architecture: string
@@ -200,6 +203,7 @@ export async function findLocalImage(name: string): Promise<LocalImage | undefin
     hasBuildTriggers: found.Config?.OnBuild?.length > 0,
     digests: found.RepoDigests ?? [],
     volumes: Object.keys(found.Config?.Volumes ?? {}),
+    ports: exposedPortsOf(found.Config?.ExposedPorts),
     workingDir: found.Config?.WorkingDir ?? '',
     entrypoint: found.Config?.Entrypoint ?? [],
     cmd: found.Config?.Cmd ?? [],

@@ -8,6 +8,7 @@ export function startsOnlyForReal({ annotations, stored }: UploadedFn): boolean 
     'fnd.io/named-volumes',
     'fnd.io/volume-layout',
     'fnd.io/tcp',
+    'fnd.io/publish',
     'fnd.io/any-port',
   ].some(key => annotations[key] ?? stored?.[key])
 }

@@ -68,6 +68,10 @@ export function prefixNotes({ fn, seen_paths: paths = {} }: Deployed): string[] 
   })
 }
 
+export function publishedNotes({ fn, published }: Deployed): string[] {
+  return published ? [`published on every node for ${fn}: ${published.join(', ')}`] : []
+}
+
 export function tcpNotes({ fn, tcp = [] }: Deployed): string[] {
   if (tcp.length === 0) return []
   return [

@@ -1,6 +1,7 @@
 /** Converts the server's response to what `fnd deploy --json` prints. */
 
 import { shellWord } from '../../../base/shell-word.ts'
+import { describePublished, publishSetting } from '../../../model/published-ports.ts'
 import { privateSetting } from '../../../model/settings.ts'
 import type { WireDeploy } from '../../../wire/deploys.ts'
 import type { FndClient } from '../../client.ts'
@@ -24,6 +25,9 @@ export function deployedFrom(client: FndClient, stored: WireDeploy): Deployed {
     ...(stored.processes && { processes: stored.processes }),
     ...(stored.has_web === false && { has_web: false }),
     ...(stored.tcp && { tcp: stored.tcp }),
+    ...(fn.annotations?.[publishSetting] !== undefined && {
+      published: describePublished(fn.annotations),
+    }),
     version: version.version,
     ...(version.current ? {} : { staged }),
     ...(widened_from === undefined ? {} : { note: widenedNote(stored) }),

@@ -16,7 +16,7 @@ import { describeScheduleWrite } from '../../output/schedule-text.ts'
 import { printable } from '../../output/terminal-text.ts'
 import { describeLeftBehind, type LeftBehind } from '../../project/left-behind.ts'
 import type { DeployOptions, DeployResult } from '../types.ts'
-import { hostNotes, prefixNotes, tcpNotes } from './addresses.ts'
+import { hostNotes, prefixNotes, publishedNotes, tcpNotes } from './addresses.ts'
 
 /** By `app/name`. */
 type Kinds = ReadonlyMap<string, FnKind | undefined>
@@ -116,12 +116,22 @@ function describeChanges(
   if (applied.length === 0) lines.push(`${name}: no changes`)
   else if (!isDry) lines.push(`deployed ${name}`)
   const width = Math.max(...functions.map(one => one.fn.length))
-  for (const { fn, version, staged, url, invoke_url, host_urls = [], tcp, has_web } of functions) {
+  for (const {
+    fn,
+    version,
+    staged,
+    url,
+    invoke_url,
+    host_urls = [],
+    tcp,
+    has_web,
+    published,
+  } of functions) {
     const address = staged
       ? `${staged.url} (${staged.percent}% of calls)`
       : [
           ...host_urls,
-          url ?? tcp?.[0]?.address ?? (has_web === false ? 'no URL' : invoke_url),
+          url ?? tcp?.[0]?.address ?? published?.[0] ?? (has_web === false ? 'no URL' : invoke_url),
         ].join('  ')
     lines.push(`  ${fn.padEnd(width)}  v${version}  ${address}`)
   }
@@ -129,5 +139,6 @@ function describeChanges(
   lines.push(...functions.flatMap(processNotes), ...functions.flatMap(hostNotes))
   lines.push(...functions.flatMap(prefixNotes))
   lines.push(...new Set(functions.flatMap(tcpNotes)), ...functions.flatMap(privateNotes))
+  lines.push(...functions.flatMap(publishedNotes))
   return lines.map(printable).join('\n')
 }

@@ -7,7 +7,7 @@ import { describeScheduleWrite } from '../../output/schedule-text.ts'
 import type { Session } from '../../session.ts'
 import { digestKey } from '../plan/conflicts.ts'
 import type { Deployed, DeployResult } from '../types.ts'
-import { hostNotes, prefixNotes, tcpNotes } from './addresses.ts'
+import { hostNotes, prefixNotes, publishedNotes, tcpNotes } from './addresses.ts'
 
 export async function reportSingle(
   session: Session,
@@ -28,6 +28,7 @@ export async function reportSingle(
     ...(pin?.digest ? [`  pinned to ${pin.digest}`] : []),
     ...describeAddresses({ ...deployed, url }),
     ...tcpNotes(deployed),
+    ...publishedNotes(deployed),
     ...privateNotes(deployed),
     ...(deployed.note === undefined ? [] : [deployed.note]),
     ...(await describeScheduleWrite(path, { stored, sent })),

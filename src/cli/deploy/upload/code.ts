@@ -3,6 +3,8 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { filesSetting } from '../../../model/images/mounted-files.ts'
 import { layersSetting } from '../../../model/images/stored-image.ts'
+import { anyPortSetting } from '../../../model/private-ports.ts'
+import { imagePortsKey, tunnelPortsMax } from '../../../model/tunnel-ports.ts'
 import type { Session } from '../../session.ts'
 import { releaseBuild } from '../build/local-docker.ts'
 import { checkStaysService, digestKey } from '../plan/conflicts.ts'
@@ -77,17 +79,32 @@ async function upload(
   }
   const appId = existing.app?.id ?? ''
   const volumes = new ImageVolumes(built, prune)
+  const exposed: Record<string, string> = {}
+  const onPorts = (ports: readonly number[]): void => {
+    if (annotations[anyPortSetting] ?? existing.fn?.annotations?.[anyPortSetting])
+      exposed[imagePortsKey] = ports.slice(0, tunnelPortsMax).join()
+  }
   if (plan && !transfer && volumes.areKept && !isDry) {
     const pull = buildName ? 'never' : (annotations['fnd.io/pull'] as string | undefined)
-    await inspectImage(session, { appId, image, pull, plan, volumes })
+    await inspectImage(session, { appId, image, pull, plan, volumes, onPorts })
   }
   const pin =
     plan &&
     transfer &&
-    (await provideImage(session, { ...transfer, appId, image, buildName, repeated, plan, volumes }))
+    (await provideImage(session, {
+      ...transfer,
+      appId,
+      image,
+      buildName,
+      repeated,
+      plan,
+      volumes,
+      onPorts,
+    }))
   const pinned = {
     ...annotations,
     ...volumes.annotations,
+    ...exposed,
     ...(pin && { [digestKey]: annotations[digestKey] ?? pin.digest }),
     ...(pin?.layers && { [layersSetting]: pin.layers }),
   }

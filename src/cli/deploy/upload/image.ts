@@ -38,6 +38,8 @@ export interface ImageRequest {
   readonly pull: string | undefined
   readonly plan: ImagePlan
   readonly volumes: ImageVolumes
+  /** Gets the TCP ports of the image's `EXPOSE`. */
+  readonly onPorts?: (ports: readonly number[]) => void
   /** The caller has just built it, and has not pushed it. */
   readonly isBuilt?: boolean | undefined
   /** What names the result of the caller's build. Another deploy may have moved `image`. */
@@ -77,6 +79,7 @@ async function keepEarlierBuild(
   const { digest, layers, volumes = local.volumes } = kept
   if (layers !== undefined && !(await findStored(session, request, digest))) return undefined
   request.volumes.check(session, image, { ...local, volumes }, request.plan.volumes)
+  request.onPorts?.(local.ports)
   checkEntryPoint(session, request, local)
   if (!hasDigest(local, digest) && (await storedIdOf(session, local)) !== digest) {
     terminal.note(
@@ -210,6 +213,7 @@ function checkPrepared(
   // The server does not report the working directory, so only absolute paths can be compared.
   const absolute = request.plan.volumes.filter(path => path.startsWith('/'))
   request.volumes.check(session, request.image, { volumes, workingDir: '/' }, absolute)
+  request.onPorts?.(prepared.ports ?? [])
   checkEntryPoint(session, request, { entrypoint, cmd })
 }
 
@@ -275,6 +279,7 @@ async function uploadImage(
   local: LocalImage,
 ): Promise<ImagePin> {
   request.volumes.check(session, request.image, local, request.plan.volumes)
+  request.onPorts?.(local.ports)
   checkEntryPoint(session, request, local)
   try {
     const id = await storedIdOf(session, local)

@@ -28,7 +28,7 @@ import { Snapshots, Volumes } from '../volumes.tsx'
 import { Processes } from './processes.tsx'
 import { Settings } from './settings.tsx'
 import { StateNotices } from './state-notices.tsx'
-import { PrivateAddresses, StatefulFigures } from './stateful.tsx'
+import { PrivateAddresses, PublishedPorts, StatefulFigures } from './stateful.tsx'
 import { Test } from './test.tsx'
 import { SplitNotice, Versions } from './versions.tsx'
 
@@ -138,6 +138,7 @@ function Activity({ fn, details, runtime: { triggers, showsCalls } }: ActivityPr
   return (
     <div class="stack">
       <SplitNotice fn={fn} />
+      <PublishedPorts annotations={details.annotations} />
       <PrivateAddresses name={fn.function} tcp={details.tcp} />
       {hasVolume(details) && <NoCopyNotice subject="this data" />}
       {details.holds_state && <StatefulFigures fn={fn} details={details} />}

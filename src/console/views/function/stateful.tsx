@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from 'preact'
 import { nounOf } from '../../../model/fn-noun.ts'
+import { describePublished } from '../../../model/published-ports.ts'
 import { serviceNameOf } from '../../../model/services/names.ts'
 import { usersOf } from '../../../volumes/sharing-texts.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
@@ -64,6 +65,22 @@ function LastSnapshot({ name }: { name: string }) {
   )
 }
 
+export function PublishedPorts({ annotations }: Pick<RunningFn, 'annotations'>) {
+  const ports = describePublished(annotations)
+  if (ports.length === 0) return null
+  return (
+    <Card title="Published ports" note="Open on every node">
+      <ul class="list">
+        {ports.map(text => (
+          <li key={text}>
+            <code class="grow">{text}</code>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  )
+}
+
 export function PrivateAddresses({ name, tcp }: { name: string; tcp: RunningFn['tcp'] }) {
   if (tcp === undefined) return null
   const [, fnName = ''] = name.split('/')
@@ -71,11 +88,13 @@ export function PrivateAddresses({ name, tcp }: { name: string; tcp: RunningFn['
   return (
     <Card title="Private addresses" note="The same on every node">
       <ul class="list labelled">
-        {tcp.flatMap(({ port, address }) =>
+        {tcp.flatMap(({ port, address, is_for_tunnels: isForTunnels }) =>
           [
             ...(host ? [{ label: 'In this app', text: `${host}:${port}`, what: 'name' }] : []),
             { label: 'On a node', text: address, what: 'address' },
-            { label: 'In config', text: `\${tcp:${fnName}:${port}}`, what: 'reference' },
+            ...(isForTunnels
+              ? []
+              : [{ label: 'In config', text: `\${tcp:${fnName}:${port}}`, what: 'reference' }]),
           ].map(({ label, text, what }) => (
             <li key={text}>
               <Badge>{label}</Badge>

@@ -1,8 +1,10 @@
 /** Looks up images in the Docker daemon. */
+
 import type { AuthConfig, HealthConfig } from 'dockerode'
 import { FndError } from '../../../base/errors.ts'
 import { parseReference, repositoryOf } from '../../../model/images/reference.ts'
 import { layersSetting, ownImageDomain } from '../../../model/images/stored-image.ts'
+import { exposedPortsOf } from '../../../model/tunnel-ports.ts'
 import { DockerError, type Engine } from '../engine.ts'
 
 /** Its numbers are 0 where the image leaves them to the default. */
@@ -61,10 +63,7 @@ export async function findImage(engine: Engine, name: string): Promise<FoundImag
     user: config.User ?? '',
     volumes: Object.keys(config.Volumes ?? {}),
     workingDir: config.WorkingDir || '/',
-    ports: Object.keys(config.ExposedPorts ?? {})
-      .filter(port => /^\d+(?:\/tcp)?$/.test(port))
-      .map(port => Number.parseInt(port, 10))
-      .sort((a, b) => a - b),
+    ports: exposedPortsOf(config.ExposedPorts),
     stopSignal: (config as { StopSignal?: string }).StopSignal || 'SIGTERM',
     healthCheck: readHealthCheck(config as HealthFields),
     bytes: info.Size ?? 0,

@@ -1,0 +1,151 @@
+/** Accepts the clients of one published TCP port, and hands them to the relay. */
+import { constants } from 'node:os'
+import { contain } from '../../base/faults.ts'
+import { SocketSide } from '../socket-side.ts'
+import { type OpenPort, PortCounts, type PortDeps } from './open-port.ts'
+import type { PlannedPort } from './plan.ts'
+import { unit } from './poller.ts'
+import { clientKeyOf, nameBytesMax, proxyHeaderOf } from './socket-names.ts'
+import { acceptClient, closeSocket, localNameOf, refuseClient } from './sockets.ts'
+
+/** A connection costs about as much as this many datagrams. */
+const acceptCost = 8
+/** Each waiting client retries on its own, so further ones stay in the kernel's queue. */
+const joiningMax = 128
+/** A client on another machine cannot be probed for having left, and few wait longer. */
+export const joinTimeoutMs = 60_000
+const { EAGAIN, ECONNABORTED } = constants.errno
+
+interface Connection {
+  /** When it was accepted, or a sweep last found new traffic. */
+  activeMs: number
+  isJoined: boolean
+  /** The bytes that the port's counts include. */
+  received: number
+  sent: number
+}
+
+export class TcpPort implements OpenPort {
+  planned: PlannedPort
+  readonly counts = new PortCounts()
+  readonly #deps: PortDeps
+  readonly #fd: number
+  readonly #connections = new Map<SocketSide, Connection>()
+  #joining = 0
+  #state: 'accepting' | 'paused' | 'closed' = 'paused'
+
+  /** Takes over the listening socket, unless it throws `SyscallError`. */
+  constructor(fd: number, planned: PlannedPort, deps: PortDeps) {
+    this.planned = planned
+    this.#deps = deps
+    this.#fd = fd
+    this.#resume()
+  }
+
+  get size(): number {
+    return this.#connections.size
+  }
+
+  sweep(nowMs: number): void {
+    for (const [client, connection] of this.#connections) {
+      const hasTraffic = this.#countBytes(client, connection)
+      if (hasTraffic && connection.isJoined) connection.activeMs = nowMs
+      const timeoutMs = connection.isJoined ? this.planned.idleTimeoutMs : joinTimeoutMs
+      if (nowMs - connection.activeMs < timeoutMs) continue
+      if (connection.isJoined) this.counts.dropped.idle += 1
+      else this.counts.failedMs = nowMs
+      client.reset()
+    }
+  }
+
+  [Symbol.dispose](): void {
+    this.#pause()
+    this.#state = 'closed'
+    closeSocket(this.#fd)
+    for (const client of [...this.#connections.keys()]) client.close()
+  }
+
+  #pause(): void {
+    if (this.#state !== 'accepting') return
+    this.#state = 'paused'
+    this.#deps.poller.remove(this.#fd)
+  }
+
+  #resume(): void {
+    if (this.#state !== 'paused' || this.#joining >= joiningMax) return
+    this.#deps.poller.add(this.#fd, budget => this.#acceptSome(budget))
+    this.#state = 'accepting'
+  }
+
+  #acceptSome(budget: number): void {
+    for (let left = budget; left > 0 && this.#state === 'accepting'; left -= acceptCost) {
+      const name = Buffer.alloc(nameBytesMax)
+      const fd = acceptClient(this.#fd, name)
+      if (fd === -EAGAIN) return
+      if (fd >= 0) contain(unit, () => this.#admit(fd, name))
+      else if (fd !== -ECONNABORTED) {
+        // Without a free descriptor, the socket would stay readable and keep the loop busy.
+        this.#pause()
+        this.#deps.clock.after(100, () => contain(unit, () => this.#resume()))
+      }
+    }
+  }
+
+  async #admit(fd: number, name: Buffer): Promise<void> {
+    const { slots, turns, clock } = this.#deps
+    const { appId, key: portKey, hasProxyHeader } = this.planned
+    const free = slots.take({ appId, portKey, clientKey: clientKeyOf(name) })
+    if (free === undefined) {
+      this.counts.dropped.limit += 1
+      this.counts.limitedMs = clock.monotonicMs()
+      return refuseClient(fd)
+    }
+    this.counts.accepted += 1
+    if (++this.#joining >= joiningMax) this.#pause()
+    try {
+      const header = hasProxyHeader ? proxyHeaderOf(name, localNameOf(fd)) : undefined
+      const client = await SocketSide.adopt(fd, turns, header)
+      if (client === undefined || client.isClosed) free()
+      else await this.#join(client, free)
+    } finally {
+      this.#joining -= 1
+      this.#resume()
+    }
+  }
+
+  async #join(client: SocketSide, free: () => void): Promise<void> {
+    const { relay, clock, backlog, wake } = this.#deps
+    const { fnId, target: port } = this.planned
+    const connection = { activeMs: clock.monotonicMs(), isJoined: false, received: 0, sent: 0 }
+    this.#connections.set(client, connection)
+    client.backlog = backlog
+    client.onClosed = () => {
+      this.#countBytes(client, connection)
+      this.#connections.delete(client)
+      free()
+    }
+    wake()
+    try {
+      if (this.#state === 'closed') return
+      connection.isJoined = await relay.join(client, { fnId, port, published: 'tcp' })
+      connection.activeMs = clock.monotonicMs()
+      if (connection.isJoined) this.counts.failedMs = -Infinity
+      else if (!client.isClosed) this.counts.failedMs = connection.activeMs
+    } finally {
+      if (!connection.isJoined) {
+        this.counts.dropped.unavailable += 1
+        client.reset()
+      }
+    }
+  }
+
+  /** Returns whether there were any since the last call. */
+  #countBytes({ receivedBytes, sentBytes }: SocketSide, connection: Connection): boolean {
+    const [received, sent] = [receivedBytes - connection.received, sentBytes - connection.sent]
+    this.counts.bytes.in += received
+    this.counts.bytes.out += sent
+    connection.received = receivedBytes
+    connection.sent = sentBytes
+    return received + sent > 0
+  }
+}

@@ -1,0 +1,106 @@
+/** The instances' sides of the UDP flows of one service, on the node that runs it. */
+import type { TimerClock } from '../../base/time/clock.ts'
+import type { TcpPorts } from '../../exec/driver.ts'
+import { isSystemError } from '../../linux/errors.ts'
+import type { Side } from '../side.ts'
+import type { Poller } from './poller.ts'
+import { closeSocket, connectUdp, type Datagrams } from './sockets.ts'
+
+export interface UdpServersDeps {
+  readonly clock: TimerClock
+  readonly poller: Poller
+  readonly datagrams: Datagrams
+  readonly onDropped: (reason: 'limit' | 'unavailable') => void
+}
+
+/** One read from another node can bring tens of thousands of small datagrams. */
+const sendsPerTurnMax = 1024
+
+export class UdpServers {
+  readonly #deps: UdpServersDeps
+  readonly #byInstance = new WeakMap<TcpPorts, Set<Side>>()
+  #sends = 0
+
+  constructor(deps: UdpServersDeps) {
+    this.#deps = deps
+  }
+
+  /** Each flow has a socket of its own, so that the server can tell the clients apart. */
+  connect(instance: TcpPorts, port: number): Side | undefined {
+    const address = instance.stopping.aborted ? undefined : instance.boundAddressOf(port)
+    const fd = address && connectUdp(address)
+    if (fd === undefined) return undefined
+    try {
+      return this.#sideOf(fd, this.#flowsOf(instance))
+    } catch (cause) {
+      closeSocket(fd)
+      if (isSystemError(cause)) return undefined
+      throw cause
+    }
+  }
+
+  #flowsOf(instance: TcpPorts): Set<Side> {
+    const known = this.#byInstance.get(instance)
+    if (known !== undefined) return known
+    const flows = new Set<Side>()
+    this.#byInstance.set(instance, flows)
+    // The client's next datagram then begins a flow to the successor.
+    instance.stopping.addEventListener('abort', () => {
+      for (const flow of flows) flow.close()
+    })
+    return flows
+  }
+
+  #sideOf(fd: number, flows: Set<Side>): Side {
+    const { poller, datagrams, onDropped } = this.#deps
+    let client: Side | undefined
+    let isPaused = false
+    const close = (): void => {
+      if (!flows.delete(side)) return
+      poller.remove(fd)
+      closeSocket(fd)
+      client?.close()
+    }
+    const side: Side = {
+      attach: other => {
+        client = other
+        if (!flows.has(side)) other.close()
+      },
+      write: bytes => {
+        if (!flows.has(side)) return
+        if (!this.#maySend()) onDropped('limit')
+        else if (!datagrams.send(fd, bytes)) onDropped('unavailable')
+      },
+      end: close,
+      close,
+      pause: () => {
+        isPaused = true
+      },
+      resume: () => {
+        isPaused = false
+      },
+    }
+    poller.add(fd, budget => {
+      for (let left = budget; left > 0 && flows.has(side); left--) {
+        const bytes = datagrams.receive(fd)
+        if (bytes === undefined) return
+        if (bytes === 'failed') {
+          onDropped('unavailable')
+          close()
+        } else if (isPaused || client?.isCongested) onDropped('limit')
+        else client?.write(bytes)
+      }
+    })
+    flows.add(side)
+    return side
+  }
+
+  #maySend(): boolean {
+    if (this.#sends === 0) {
+      this.#deps.clock.soon(() => {
+        this.#sends = 0
+      })
+    }
+    return ++this.#sends <= sendsPerTurnMax
+  }
+}
