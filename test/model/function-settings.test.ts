@@ -192,6 +192,15 @@ const samples: Readonly<Record<string, Samples>> = {
     ...words(':8008/primary', ':80/'),
     invalid: texts('8008', ':8008', ':70000/', ':1/a b'),
   },
+  publish: {
+    valid: texts('2222:22,53/udp', '127.0.0.1:8001-8002:80-81'),
+    invalid: texts('0:22', '65536:22', '22:22,22:23', 'host:22:22', '22/sctp'),
+  },
+  'proxy-protocol': { valid: texts('25,587', '22'), invalid: texts('0', '25:25') },
+  'publish-idle-timeout': {
+    valid: [...numbers(604_800, 1), ['2h', 7200]],
+    invalid: numbers(-1, 604_801),
+  },
   processes: {
     valid: texts('worker=3,clock=0', 'a=1000'),
     invalid: texts('web=2', 'a=1001', 'a=-1', 'worker'),
@@ -276,6 +285,8 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'update-order': ['service'],
   'replica-group': ['service'],
   'primary-check': [],
+  'proxy-protocol': [],
+  'publish-idle-timeout': [],
   'run-once': [],
   'named-volumes': [],
   'keep-image-volumes': [],

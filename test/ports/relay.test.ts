@@ -4,27 +4,14 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { formatAddress } from '../../src/base/parse/address.ts'
 import { systemClock as clock } from '../../src/base/time/clock.ts'
-import type { UseLink } from '../../src/cluster/link/port-links.ts'
-import { Link } from '../../src/cluster/link/transport.ts'
 import { privateAddressOf } from '../../src/model/private-ports.ts'
 import { Clients } from '../../src/ports/clients.ts'
-import { Relay, type RelayDeps } from '../../src/ports/relay.ts'
+import { Relay } from '../../src/ports/relay.ts'
 import { SocketSide } from '../../src/ports/socket-side.ts'
 import { Turns } from '../../src/ports/turns.ts'
 import { until } from '../until.ts'
+import { openPlainLinks } from './plain-links.ts'
 import { ask, open, readAll } from './tcp-client.ts'
-
-function linkHandlers(use: UseLink): Bun.SocketHandler<Link> {
-  return {
-    open(socket) {
-      socket.data = new Link(socket, { frame: () => undefined, closed: () => undefined })
-      use(socket.data, () => undefined)
-    },
-    data: (socket, bytes) => socket.data.onData(bytes),
-    drain: socket => socket.data.onDrain(),
-    close: socket => socket.data.onClose(undefined),
-  }
-}
 
 /** Clients connect to node 1, and `serve` runs on node `home`. The link between them has no TLS. */
 async function setUp(home: number, serve: (socket: Socket) => unknown) {
@@ -42,14 +29,7 @@ async function setUp(home: number, serve: (socket: Socket) => unknown) {
     stopping: state.stop.signal,
     refusesCalls: true,
   }
-  const socket = linkHandlers((link, onClosed) => links.accept?.(link, onClosed))
-  const peer = Bun.listen({ hostname, port: 0, socket })
-  resources.defer(() => peer.stop(true))
-  const links: RelayDeps['links'] = {
-    accept: undefined,
-    connect: async (_, use) =>
-      void (await Bun.connect({ hostname, port: peer.port, socket: linkHandlers(use) })),
-  }
+  const links = resources.use(openPlainLinks())
   const turns = new Turns()
   const relay = new Relay({
     ...{ clock, nodeId: 1, turns, links, nodeOf: () => home, waitMsOf: () => state.waitMs },

@@ -34,6 +34,7 @@ interface PreparedImage extends Partial<DeclaredVolumes>, Partial<ImageProgram> 
   readonly pin: string
   readonly isLocal?: boolean
   readonly layers?: string
+  readonly ports?: readonly number[]
 }
 
 type ImagesDeps = AdminDeps & { readonly images: Images; readonly bundles: Bundles }

@@ -72,6 +72,7 @@ const images = {
     changes: ['EXPOSE 9000', 'CMD ["php-fpm"]'],
     stopSignal: 'SIGQUIT',
   },
+  'servers:1': { install: () => install('servers'), changes: ['EXPOSE 1883', 'CMD ["bash"]'] },
   'redis:8': {
     install: () => install('tools'),
     changes: ['CMD ["redis-server", "--protected-mode", "no"]'],

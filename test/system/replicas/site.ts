@@ -37,6 +37,7 @@ export class Site implements AsyncDisposable {
   hosts: readonly Host[] = []
   #bootCount = 0
   #token = ''
+  #flags = ''
 
   /** The host that has the examples and builds their images. */
   get first(): Host {
@@ -48,12 +49,24 @@ export class Site implements AsyncDisposable {
   }
 
   async start(): Promise<void> {
+    await this.#startFirst()
+    await Promise.all([this.#importImages(), this.addNode().then(() => this.addNode())])
+  }
+
+  /** Starts three nodes with these flags, and without any image. */
+  async startNodes(flags: string): Promise<void> {
+    this.#flags = flags
+    await this.#startFirst()
+    await this.addNode()
+    await this.addNode()
+  }
+
+  async #startFirst(): Promise<void> {
     await $`ip link add ${bridge} address 02:00:0a:00:00:fe up type bridge`
     await $`ip address add 10.0.0.254/24 dev ${bridge}`
     const { machine, address } = await this.boot()
-    await machine.run(`./fnd service install --advertise ${address}`)
+    await machine.run(`./fnd service install --advertise ${address} ${this.#flags}`)
     this.#token = await machine.run('cat /var/lib/fnd/admin.token')
-    await Promise.all([this.#importImages(), this.addNode().then(() => this.addNode())])
   }
 
   /** Boots a machine that has Docker, the executable and the examples. */
@@ -73,7 +86,7 @@ export class Site implements AsyncDisposable {
   async addNode(): Promise<void> {
     const token = await this.first.machine.run('fnd join-tokens create 2> /dev/null')
     const { machine, address } = await this.boot()
-    const flags = `--join ${this.first.address}:8081 --join-token ${token}`
+    const flags = `--join ${this.first.address}:8081 --join-token ${token} ${this.#flags}`
     await machine.run(`./fnd service install --advertise ${address} ${flags}`)
   }
 

@@ -1,0 +1,51 @@
+import { expect, test } from 'bun:test'
+import { withDeployedAddresses } from '../../../src/cli/compose/forgotten/addresses.ts'
+import { describePlannedPublic } from '../../../src/cli/compose/public.ts'
+import type { WireFn } from '../../../src/wire/objects.ts'
+import { read, withWeb } from './read.ts'
+
+test('ports publishes nothing, and the line in the note opens what stays closed', () => {
+  const ports = `ports: ['3000:3000', '222:22', '127.0.0.1:8001:8001', '1700-1701:1700-1701/udp', 9229, '443:443']`
+  const { fn, notes } = withWeb(ports)
+  expect(fn().fields.publish).toBeUndefined()
+  const entries = [
+    '222:22',
+    '127.0.0.1:8001:8001',
+    '1700-1701:1700-1701/udp',
+    '127.0.0.1:9229:9229',
+  ]
+  const [, line] = /add this line to the service: (.*)/.exec(notes) ?? []
+  const followed = withWeb(`${ports}, ${line}`)
+  expect(followed.fn().fields).toMatchObject({ port: 3000, publish: entries.join() })
+  expect(followed.notes.match(/port \S+ stays private|to open/g)).toEqual([
+    'port 443 stays private',
+  ])
+})
+
+test('the line keeps the entries that publish has', () => {
+  const { notes } = withWeb(`ports: ['222:22', 1883], x-fnd: {publish: ['2222:22']}`)
+  expect(notes).toContain(`write this under its x-fnd: publish: ['2222:22', '1883:1883']`)
+})
+
+test('a database on an unusual port is warned of', () => {
+  const compose = `services: {db: {image: 'influxdb:2', x-fnd: {publish: ['8086:8086']}}}`
+  expect(read({ 'compose.yaml': compose }).notes).toContain('seems to lead to a database')
+})
+
+test('the TCP ports of the file get addresses for tunnels', () => {
+  const { fields } = withWeb(`ports: ['127.0.0.1:8001:80', '53:53/udp']`).fn()
+  expect(fields.annotations).toMatchObject({ 'fnd-deploy/ports': '80' })
+})
+
+test('a dry run lists the published ports', () => {
+  const { project } = withWeb(`x-fnd: {publish: ['2222:22']}`)
+  expect(describePlannedPublic(project)).toEqual(['published:', '  web  2222/tcp -> 22'])
+})
+
+test('a deploy that lacks a file neither opens nor closes a port', () => {
+  const { project } = withWeb(`x-fnd: {publish: ['2222:22']}`)
+  const publishWith = (stored: object[]) =>
+    withDeployedAddresses(project, stored as WireFn[], []).fns[0]?.fields.publish
+  expect(publishWith([])).toBeUndefined()
+  expect(publishWith([{ name: 'web', annotations: { 'fnd.io/publish': '22:22' } }])).toBe('22:22')
+})
