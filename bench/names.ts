@@ -23,6 +23,7 @@ export const benchmarks: Readonly<Record<string, string>> = {
   peers: 'the link between nodes',
   placement: 'placement, on a trace of real functions',
   ports: 'private TCP ports, with PostgreSQL',
+  published: "TCP through a published port, against nginx's stream proxy",
   private: 'calls to a private function with a rate limit',
   queue: 'queued calls, against RabbitMQ',
   redis: 'Redis commands, against redis-server',
