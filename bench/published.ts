@@ -30,7 +30,8 @@ await using node = await Fnd.start()
 using user = new Workspace(node, {
   'files/Procfile': 'web: node files.js',
   'files/files.js': `const large = Buffer.alloc(2 ** 20)
-    Bun.serve({ port: 9000, routes: { '/': new Response('hello'), '/large': new Response(large) } })`,
+    const routes = { '/': new Response('hello'), '/large': new Response(large) }
+    Bun.serve({ port: 9000, routes })`,
   'other.ts': `export default () => 'hello'`,
 })
 await deployPostgres(node, user)
@@ -58,12 +59,14 @@ await Bun.$`pgbench -i ${urlOf(db.nginx)}`.quiet()
 type Side = 'fnd' | 'nginx'
 
 async function query(side: Side, clients: number): Promise<number> {
-  const report = await Bun.$`pgbench -S -n -c ${clients} -T ${values.seconds} ${urlOf(db[side])}`.text()
+  const report =
+    await Bun.$`pgbench -S -n -c ${clients} -T ${values.seconds} ${urlOf(db[side])}`.text()
   return Number(/^tps = ([\d.]+)/m.exec(report)?.[1])
 }
 
 async function request(side: Side, path: string, ...flags: string[]): Promise<number> {
-  const report = await Bun.$`wrk -t 1 -d ${values.seconds} ${flags} http://${web[side]}${path}`.text()
+  const report =
+    await Bun.$`wrk -t 1 -d ${values.seconds} ${flags} http://${web[side]}${path}`.text()
   return Number(/^Requests\/sec: +([\d.]+)/m.exec(report)?.[1])
 }
 

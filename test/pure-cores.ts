@@ -26,6 +26,7 @@ export const coreFiles = [
 /** Pure helper files that a core may import. They obey the same rules. */
 export const coreHelpers = [
   'src/base/time/backoff.ts',
+  'src/base/parse/address.ts',
   'src/base/parse/duration.ts',
   'src/base/format.ts',
   'src/base/parse/json-text.ts',
@@ -35,7 +36,7 @@ export const coreHelpers = [
   'src/base/text.ts',
   'src/model/function-settings.ts',
   'src/model/setting.ts',
-  ...['http', 'instance', 'queue', 'replicas', 'service', 'volume'].map(
+  ...['http', 'instance', 'published', 'queue', 'replicas', 'service', 'volume'].map(
     name => `src/model/setting-sections/${name}.ts`,
   ),
   'src/model/process-name.ts',

@@ -26,7 +26,9 @@ export function publishedPortsOf(
 }
 
 /** The same for annotations as the API shows them. */
-export function publishedPortsIn(annotations: Readonly<Record<string, unknown>> | null = {}) {
+export function publishedPortsIn(
+  annotations: Readonly<Record<string, unknown>> | null = {},
+): readonly PublishedPort[] {
   return published.ports.type.read(String(annotations?.[publishSetting] ?? '')) ?? []
 }
 
@@ -39,6 +41,10 @@ export function allowsPort({ annotations }: Pick<App, 'annotations'>, port: numb
 export function sendsProxyHeader(annotations: Annotations, port: PublishedPort): boolean {
   const { proxiedPorts = [] } = readSettings({ proxiedPorts: published.proxiedPorts }, annotations)
   return port.protocol === 'tcp' && proxiedPorts.includes(port.target)
+}
+
+export function publishesDns(fn: Pick<Fn, 'annotations'> | undefined): boolean {
+  return publishedPortsOf(fn).some(({ protocol, target }) => protocol === 'udp' && target === 53)
 }
 
 export function isOnlyLocal({ host }: PublishedPort): boolean {
@@ -70,4 +76,13 @@ export function describePublished(
     const remark = isProxied ? ' (PROXY protocol)' : ''
     return `${outer}/${first.protocol} -> ${first.target}${upTo(first.target)}${remark}`
   })
+}
+
+/** The same for a stored function; undefined if it publishes nothing. */
+export function describeStoredPublished({ annotations }: Fn): string[] | undefined {
+  if (!(publishSetting in annotations)) return undefined
+  const keys = [publishSetting, proxyProtocolSetting]
+  return describePublished(
+    Object.fromEntries(keys.map(key => [key, JSON.parse(annotations[key] ?? '""')])),
+  )
 }

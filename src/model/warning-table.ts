@@ -59,13 +59,17 @@ const apps = {
     remedy: 'Use smaller connection pools.',
   },
   'published-port-unavailable': {
+    meaning: 'The node cannot open a [published port](../topics/published-ports.md).',
+    remedy: 'Free the port, or publish another. The node tries again every second.',
+  },
+  'published-port-unserved': {
     meaning:
-      'The node cannot open a [published port](../topics/published-ports.md), or its last client within five minutes found no server behind it.',
-    remedy: 'Follow the hint. The node tries to open the port again every second.',
+      'Within the last five minutes, the last client of a published port found no server behind it. It changes the exit code only with `--strict`.',
+    remedy: 'Check that the service runs, and the order of the two ports in `publish`.',
   },
   'published-port-full': {
     meaning:
-      'Within the last five minutes, a published port dropped clients above its [limits](../topics/published-ports.md#limits).',
+      'Within the last five minutes, a published port dropped clients above its [limits](../topics/published-ports.md#limits). It changes the exit code only with `--strict`.',
     remedy: "Block a flood in the host's firewall, or spread the clients over more nodes.",
   },
   'redis-unavailable': {

@@ -19,6 +19,7 @@ import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { appNetworkOf } from '../model/app-network.ts'
 import type { Warning } from '../model/health.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../model/private-ports.ts'
+import { publishesDns } from '../model/published-ports.ts'
 import { groupIdOf } from '../model/services/group-names.ts'
 import { tunnelPortsOf } from '../model/tunnel-ports.ts'
 import { isAnyPortInstance, type LazyPorts } from '../ports/lazy-ports.ts'
@@ -155,6 +156,7 @@ export class AppNetworks implements Disposable {
       hostsFile: join(config.dataDir, 'run', `hosts-${Bun.hash(appId).toString(16)}`),
       listen: (port, clientId) => this.#listen(appId, port, clientId),
       isOpen: target => this.#deps.ports.isOpen(target),
+      servesDns: (fnId: string) => publishesDns(this.#deps.cluster.store.routes.fnById(fnId)?.fn),
       onEmpty: () => this.#updateSoon([appId]),
       onFailure: () => this.#retryLater(),
     }

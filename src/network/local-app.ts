@@ -22,6 +22,8 @@ export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'isOpen'> {
   readonly hostsFile: string
   readonly onEmpty: () => void
   readonly onFailure: () => void
+  /** A service that publishes a DNS server needs the port of fnd's resolver for itself. */
+  readonly servesDns?: (fnId: string) => boolean
 }
 
 /** What the instances of the app should see. */
@@ -131,7 +133,7 @@ export class LocalApp implements Disposable {
     }
     this.#updatePeers()
     this.#updateContainerNames(container)
-    if (instanceOf !== undefined)
+    if (instanceOf !== undefined && !this.#deps.servesDns?.(instanceOf))
       container.resolver = network.enter(() =>
         openResolver(name => this.#addresses(container).get(name)),
       )

@@ -76,6 +76,9 @@ const runtimeSchema = () =>
     is_service: recent(t.Boolean()),
     is_static: recent(t.Boolean()),
     tcp: t.Optional(tcpPortsSchema()),
+    published: t.Optional(
+      t.Array(t.String(), { description: 'Its published ports, such as `2222/tcp -> 22`.' }),
+    ),
     holds_state: recent(t.Boolean({ description: 'It has a volume or a private port.' })),
     serves_http: t.Optional(
       t.Boolean({ description: 'Set while an instance with private ports runs.' }),

@@ -240,6 +240,7 @@ function effectOf(fn: Fn) {
     access,
     volume: readSettings(functionSettings.volume, fn.annotations),
     replicas: readSettings(functionSettings.replicas, fn.annotations),
+    published: readSettings(functionSettings.published, fn.annotations),
     responses: readSettings(functionSettings.responses, fn.annotations),
     policy: policyOf(fn.annotations),
   }
@@ -414,7 +415,9 @@ for (const setting of flagSettings) {
 
     test(`a change ${setting.restarts ? 'replaces' : 'keeps'} the instances`, () => {
       const changed = viaApi(setting, valid[0]?.[1])
-      expect(specOfFn(asStored(changed)).key !== specOfFn(asStored(create({}))).key).toBe(
+      // The first published port makes a service one with private ports, which needs new instances.
+      const former = setting.name === 'publish' ? viaApi(setting, '222:22') : create({})
+      expect(specOfFn(asStored(changed)).key !== specOfFn(asStored(former)).key).toBe(
         setting.restarts,
       )
     })

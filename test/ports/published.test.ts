@@ -70,9 +70,8 @@ async function setUp(home: number, { limits = limitsFor(2 ** 20), isDevelopment 
     },
     warnings: () => ports.warnings().map(({ message }) => message),
     metric(name: string, labels = {}) {
-      const samples = [
-        ...(added.find(one => one.name === `fnd_published_${name}`)?.samples() ?? []),
-      ]
+      const found = added.find(one => one.name === `fnd_published_${name}`)
+      const samples = found?.samples() as { labels: object; value: number }[]
       return samples.find(one => Bun.deepMatch(labels, Object(one.labels)))?.value
     },
     /** A connected socket takes responses only from the address that it sends to. */
@@ -154,7 +153,7 @@ describe.each([1, 2])('with the instance on node %d', home => {
   })
 })
 
-test('a full port refuses one address first, and frees the slots of closed connections', async () => {
+test('a full port refuses one address first, and a closed connection frees its slot', async () => {
   using node = await setUp(1, { limits: { perNode: 9, perApp: 9, perPort: 3, perClient: 2 } })
   node.publish(`${node.port}:22`)
   const from = (localAddress: string) => connect({ host, port: node.port, localAddress })

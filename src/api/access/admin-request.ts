@@ -165,7 +165,7 @@ export class AdminRequest {
     this.#deps.rules.checkLimits(this.#permitted(command))
   }
 
-  /** Rejects with `FndError` unless the caller may publish the change's ports, and they are free. */
+  /** Rejects with `FndError` unless the change's new ports are free, and permitted. */
   async checkPorts(command: Command): Promise<void> {
     const all = transitionsOf(this.#deps, command)
     const what = all.map(whyPortNeedsAdmin).find(Boolean)

@@ -49,7 +49,7 @@ export function whyPortNeedsAdmin({ before, after, fns }: Transition): string | 
   return `publishing port ${labelOf(claimed)}, unless an admin has run "${command}",`
 }
 
-/** Clients send back the settings that they read, which must not undo an admin's concurrent change. */
+/** Clients send back what they have read, which must not undo an admin's concurrent change. */
 export function withoutAdminSettings(command: Command): Command {
   if (command.type !== 'app.update' || command.patch.annotations === undefined) return command
   const {

@@ -2,7 +2,6 @@ import { shortImageReference } from '../../base/format.ts'
 import { rolloutText } from '../../model/deploys/rollout-text.ts'
 import { nounOf } from '../../model/fn-noun.ts'
 import { dataWarning } from '../../model/manifests/service.ts'
-import { describePublished } from '../../model/published-ports.ts'
 import { limitMemorySetting } from '../../model/services/memory-limit.ts'
 import { keepImageVolumesSetting, namedVolumesSetting } from '../../model/volume-settings.ts'
 import type { RunningFn } from '../../wire/functions.ts'
@@ -249,7 +248,7 @@ function describeFn(
     ...imageFields(fn.image_status),
     ...(fn.is_static ? [['mode', 'static site'] as const] : instances),
     ...(fn.tcp ?? []).map(({ port, address }) => ['tcp', `${port} at ${address}`] as const),
-    ...describePublished(fn.annotations).map(text => ['published', text] as const),
+    ...(fn.published ?? []).map(text => ['published', text] as const),
     ...nodesOf(fn),
     ...historyFields(history),
     ...processFields(fn.process_types),

@@ -9,6 +9,7 @@ import type { FnSpec, Isolation } from '../../exec/driver.ts'
 import type { OpenAddresses } from '../../health/addresses.ts'
 import type { DiskSpace } from '../../health/disk.ts'
 import type { MetricSources, RaftPeerStats, RaftStats } from '../../metrics/sources.ts'
+import { describeStoredPublished } from '../../model/published-ports.ts'
 import { holdsState } from '../../model/services/stateful.ts'
 import { describeAddresses } from '../../model/tunnel-ports.ts'
 import type { Firewall } from '../../network/firewall.ts'
@@ -85,6 +86,7 @@ async function describeFn(deps: ReportDeps, fnId: string): ReturnType<NodeReport
     is_service: serviceOf(store, route.fn) !== undefined,
     is_static: spec.staticSite !== undefined,
     tcp: spec.isService ? describeAddresses(route.fn) : undefined,
+    published: describeStoredPublished(route.fn),
     holds_state: holdsState(route.fn),
     last_exit: lastExit && {
       reason: lastExit.reason,

@@ -77,6 +77,9 @@ export class PublishedPorts implements Disposable {
   /** The routes are in the order of their creation. */
   update(routes: readonly FnRoute[]): void {
     this.#planned = planPorts(routes)
+    // The clients that came during a stop say nothing about the service after its start.
+    for (const { planned, counts } of this.#ports())
+      if (this.#stopped.has(planned.fnId)) counts.failedMs = -Infinity
     this.#stopped = new Set(routes.filter(({ fn }) => isStopped(fn)).map(({ fn }) => fn.id))
     const wanted = new Map(this.#planned.flatMap(one => (one.lostTo ? [] : [[one.key, one]])))
     for (const [key, { port, claim }] of this.#open) {
@@ -120,12 +123,12 @@ export class PublishedPorts implements Disposable {
       if (nowMs - counts.limitedMs < warnedMs) {
         const message = `the published port ${nameOf(planned)} has dropped clients at a limit: a node takes ${perClient} connections from one address, ${perPort} for a port, ${perApp} for an app and ${perNode} in all`
         const hint = "if this is a flood, block its senders in the host's firewall"
-        warnings.push({ subject, code: 'published-port-full', message, hint })
+        warnings.push({ subject, code: 'published-port-full', message, hint, expected: true })
       }
       if (nowMs - counts.failedMs < warnedMs && !this.#stopped.has(planned.fnId)) {
         const message = `the last client of the published port ${nameOf(planned)} found no server at port ${planned.target}`
         const hint = `check that the service runs, and listens on 0.0.0.0:${planned.target}; in publish, the service's port comes last`
-        warnings.push({ subject, code: 'published-port-unavailable', message, hint })
+        warnings.push({ subject, code: 'published-port-unserved', message, hint, expected: true })
       }
     }
     return warnings
@@ -174,7 +177,7 @@ export class PublishedPorts implements Disposable {
     this.#cancelReopen = this.#deps.clock.after(reopenMs, reopen)
   }
 
-  /** Returns the reason for a failure. A node stands by while another on its machine has the port. */
+  /** Returns the reason for a failure. There is none if a node on the same machine has the port. */
   #tryOpen(planned: PlannedPort): string | undefined {
     const { clock, relay, turns, clusterId, nodeId } = this.#deps
     const claimed = claimPort(this.#deps, planned)

@@ -1,5 +1,6 @@
 /** Asks every node, before a change is stored, whether it could open new published ports. */
 import * as is from '../../base/shape.ts'
+import { sleep } from '../../base/time/wait.ts'
 import { inBody } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
@@ -26,6 +27,8 @@ export interface PortSurveyResult {
 
 export type PortSurvey = (ports: readonly PublishedPort[]) => Promise<PortSurveyResult>
 
+const retryMs = 25
+
 const method = new PeerMethod('port.probe', {
   request: inBody(is.array(isPort)),
   response: inBody(isNodePorts),
@@ -40,10 +43,13 @@ export function openPortSurvey(
   const gather = method.share(cluster, async ports => {
     const { probePort } = await import('./claims.ts')
     const all = { ...deps, clusterId: store.identity.clusterId }
-    return {
-      nodeName: store.state.node(nodeId)?.name || String(nodeId),
-      ports: ports.map(port => probePort(all, { ...port, host: port.host })),
-    }
+    const probe = () => ports.map(port => probePort(all, { ...port, host: port.host }))
+    const nodeName = store.state.node(nodeId)?.name || String(nodeId)
+    const first = probe()
+    if (first.every(({ reason }) => reason === undefined)) return { nodeName, ports: first }
+    // Another node on this machine may have been probing the port at the same moment.
+    await sleep(cluster.clock, retryMs * (1 + (nodeId % 8)))
+    return { nodeName, ports: probe() }
   })
   return async ports => {
     const { responses, missing } = await gather([...ports])

@@ -1,6 +1,8 @@
 /** Accepts the clients of one published TCP port, and hands them to the relay. */
+
 import { constants } from 'node:os'
 import { contain } from '../../base/faults.ts'
+import { isSystemError } from '../../linux/errors.ts'
 import { SocketSide } from '../socket-side.ts'
 import { type OpenPort, PortCounts, type PortDeps } from './open-port.ts'
 import type { PlannedPort } from './plan.ts'
@@ -13,7 +15,8 @@ const acceptCost = 8
 /** Each waiting client retries on its own, so further ones stay in the kernel's queue. */
 const joiningMax = 128
 /** A client on another machine cannot be probed for having left, and few wait longer. */
-export const joinTimeoutMs = 60_000
+const joinTimeoutMs = 60_000
+const retryMs = 100
 const { EAGAIN, ECONNABORTED } = constants.errno
 
 interface Connection {
@@ -34,7 +37,7 @@ export class TcpPort implements OpenPort {
   #joining = 0
   #state: 'accepting' | 'paused' | 'closed' = 'paused'
 
-  /** Takes over the listening socket, unless it throws `SyscallError`. */
+  /** Takes over the listening socket. */
   constructor(fd: number, planned: PlannedPort, deps: PortDeps) {
     this.planned = planned
     this.#deps = deps
@@ -73,8 +76,19 @@ export class TcpPort implements OpenPort {
 
   #resume(): void {
     if (this.#state !== 'paused' || this.#joining >= joiningMax) return
-    this.#deps.poller.add(this.#fd, budget => this.#acceptSome(budget))
-    this.#state = 'accepting'
+    try {
+      this.#deps.poller.add(this.#fd, budget => this.#acceptSome(budget))
+      this.#state = 'accepting'
+    } catch (cause) {
+      if (!isSystemError(cause)) throw cause
+      this.#resumeLater()
+    }
+  }
+
+  /** Without a free descriptor, the socket would stay readable and keep the event loop busy. */
+  #resumeLater(): void {
+    this.#pause()
+    this.#deps.clock.after(retryMs, () => contain(unit, () => this.#resume()))
   }
 
   #acceptSome(budget: number): void {
@@ -83,11 +97,7 @@ export class TcpPort implements OpenPort {
       const fd = acceptClient(this.#fd, name)
       if (fd === -EAGAIN) return
       if (fd >= 0) contain(unit, () => this.#admit(fd, name))
-      else if (fd !== -ECONNABORTED) {
-        // Without a free descriptor, the socket would stay readable and keep the loop busy.
-        this.#pause()
-        this.#deps.clock.after(100, () => contain(unit, () => this.#resume()))
-      }
+      else if (fd !== -ECONNABORTED) this.#resumeLater()
     }
   }
 

@@ -11,7 +11,7 @@ import { unit } from './poller.ts'
 import { closeSocket } from './sockets.ts'
 
 /** Longer than the usual intervals of keep-alive messages, which are made for NAT. */
-export const flowIdleMs = 120_000
+const flowIdleMs = 120_000
 /** A new flow costs about as much as this many datagrams. */
 const flowCost = 4
 /** New flows wait for the instance's node. These bound their number, and what each keeps. */

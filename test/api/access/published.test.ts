@@ -1,4 +1,4 @@
-/** Who may publish which port. The services are stopped, and their ports are on loopback. */
+/** The rules for claiming a published port. The services are stopped. */
 import { afterAll, expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { createServer } from 'node:net'

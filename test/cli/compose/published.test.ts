@@ -37,6 +37,11 @@ test('the TCP ports of the file get addresses for tunnels', () => {
   expect(fields.annotations).toMatchObject({ 'fnd-deploy/ports': '80' })
 })
 
+test('a service that publishes a port is not taken for a job', () => {
+  const { fields } = withWeb(`restart: 'no', command: dnsmasq, x-fnd: {publish: [53/udp]}`).fn()
+  expect(fields.run_once).toBeUndefined()
+})
+
 test('a dry run lists the published ports', () => {
   const { project } = withWeb(`x-fnd: {publish: ['2222:22']}`)
   expect(describePlannedPublic(project)).toEqual(['published:', '  web  2222/tcp -> 22'])

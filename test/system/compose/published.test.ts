@@ -18,7 +18,8 @@ const virtualIp = '10.0.0.100'
 const startGit = `[ -d /srv/site.git ] || git init -q --bare -b main /srv/site.git
 [ -f /srv/key ] || ssh-keygen -q -t ed25519 -N '' -f /srv/key
 chown -R git:git /srv/site.git
-exec /usr/sbin/sshd -D -e -f /dev/null -h /srv/key -o AuthorizedKeysFile=/etc/keys -o StrictModes=no`
+options='-o AuthorizedKeysFile=/etc/keys -o StrictModes=no'
+exec /usr/sbin/sshd -D -e -f /dev/null -h /srv/key $options`
 
 const composeOf = (release: number): string => `name: shop
 x-server: &server
@@ -132,6 +133,14 @@ async function openTunnelAddress(): Promise<void> {
   }
 }
 
+async function deployImageWithOnlyUdp(): Promise<void> {
+  const start = `dnsmasq -k -R -h -u root -g root --host-record=shop.test,192.0.2.${release}`
+  const flags = `--app dns --name dns --pull never --start '${start}' --publish 5301:53/udp`
+  await site.first.machine.run(`fnd deploy --image servers:1 ${flags}`)
+  for (const { address } of site.hosts) await lookUp(`${address}:5301`)
+  await site.first.machine.run('fnd apps rm dns --recursive --yes')
+}
+
 async function drainAndConnect(): Promise<void> {
   for (const program of ['sshd', 'dnsmasq']) {
     const [home] = (await hostsThatRun(program)) as [Host]
@@ -181,6 +190,7 @@ test(
       openTunnelAddress,
       deployAndConnect,
       drainAndConnect,
+      deployImageWithOnlyUdp,
       obeyHostFirewall,
       warnOfPortTakenLater,
     ]).catch(async error => {

@@ -98,7 +98,9 @@ export function isJob({ services, reading }: Stack, name: string, service: Value
   if (!/^(?:|no|none|false|any|always|unless-stopped|on-failure(?::\d+)?)$/.test(policy))
     given?.refuse('must be "no", always, unless-stopped or on-failure')
   if (isAwaitedToEnd(services, name)) return true
-  const listens = ['ports', 'expose'].some(key => service.itemsOf(key).length > 0)
+  const listens =
+    ['ports', 'expose'].some(key => service.itemsOf(key).length > 0) ||
+    service.get('x-fnd', 'publish') !== undefined
   const hasCommand = (service.get('command') ?? service.get('entrypoint')) !== undefined
   if (listens || service.get('healthcheck', 'test') !== undefined || !hasCommand) return false
   if (!['no', 'none', 'false'].includes(policy)) return false

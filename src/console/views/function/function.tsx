@@ -138,7 +138,7 @@ function Activity({ fn, details, runtime: { triggers, showsCalls } }: ActivityPr
   return (
     <div class="stack">
       <SplitNotice fn={fn} />
-      <PublishedPorts annotations={details.annotations} />
+      <PublishedPorts ports={details.published} />
       <PrivateAddresses name={fn.function} tcp={details.tcp} />
       {hasVolume(details) && <NoCopyNotice subject="this data" />}
       {details.holds_state && <StatefulFigures fn={fn} details={details} />}

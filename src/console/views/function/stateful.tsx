@@ -2,7 +2,6 @@
 
 import type { ComponentChildren } from 'preact'
 import { nounOf } from '../../../model/fn-noun.ts'
-import { describePublished } from '../../../model/published-ports.ts'
 import { serviceNameOf } from '../../../model/services/names.ts'
 import { usersOf } from '../../../volumes/sharing-texts.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
@@ -19,14 +18,16 @@ import { Card } from '../../ui/layout.tsx'
 import { Memory } from '../../ui/memory.tsx'
 
 export function StatefulFigures({ fn, details }: { fn: WireFnMatch; details: RunningFn }) {
-  const { tcp, connections, restarts, last_exit: lastExit } = details
+  const { tcp, published, connections, restarts, last_exit: lastExit } = details
   const web = useCluster().services.find(one => one.fn_id === fn.fn_id && one.type === 'web')
   const usedBytes = useMemoryUse([fn.fn_id]).get(fn.fn_id)
   const offsiteAt = useCluster().status.data?.last_offsite_at
   const isUnknown = restarts === undefined
   const figures: Record<string, ComponentChildren> = {
     ...(web && { State: <State of={web.state} /> }),
-    ...(tcp && { Connections: connections === undefined ? none : count(connections) }),
+    ...((tcp ?? published) && {
+      Connections: connections === undefined ? none : count(connections),
+    }),
     Memory: <Memory usedBytes={usedBytes} limitMb={memoryLimitOf(fn)} />,
     ...(web && { Restarts: isUnknown ? none : count(restarts) }),
     ...(hasVolume(details) && { 'Last snapshot': <LastSnapshot name={fn.function} /> }),
@@ -65,9 +66,8 @@ function LastSnapshot({ name }: { name: string }) {
   )
 }
 
-export function PublishedPorts({ annotations }: Pick<RunningFn, 'annotations'>) {
-  const ports = describePublished(annotations)
-  if (ports.length === 0) return null
+export function PublishedPorts({ ports }: { ports: RunningFn['published'] }) {
+  if (ports === undefined) return null
   return (
     <Card title="Published ports" note="Open on every node">
       <ul class="list">
