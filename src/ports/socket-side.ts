@@ -72,10 +72,7 @@ export class SocketSide implements Side {
     })
   }
 
-  /**
-   * Takes over the connection of a published port, also if that fails. `header` precedes what the
-   * client sends.
-   */
+  /** Takes over the connection of a published port. `header` precedes what the client sends. */
   static adopt(fd: number, turns: Turns, header?: Buffer): Promise<SocketSide | undefined> {
     return new Promise(resolve => {
       const socket = SocketSide.#handlers(turns, side => {

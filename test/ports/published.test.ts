@@ -1,4 +1,5 @@
 /** The sockets of published ports, with real clients and servers on loopback. */
+
 import { describe, expect, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
 import { createSocket } from 'node:dgram'
@@ -6,11 +7,14 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { readConfig } from '../../src/config/config.ts'
+import { AF_INET, SOCK_STREAM } from '../../src/linux/constants.ts'
+import { mustSyscall } from '../../src/linux/syscall.ts'
 import type { Metrics } from '../../src/metrics/metrics.ts'
 import { Backlog } from '../../src/ports/backlog.ts'
 import { limitsFor } from '../../src/ports/published/limits.ts'
 import { PublishedPorts } from '../../src/ports/published/published-ports.ts'
 import { proxyHeaderOf, socketNameOf } from '../../src/ports/published/socket-names.ts'
+import { refuseClient } from '../../src/ports/published/sockets.ts'
 import { Relay } from '../../src/ports/relay.ts'
 import { Turns } from '../../src/ports/turns.ts'
 import { freePort } from '../launcher.ts'
@@ -206,6 +210,20 @@ test('clients beyond those that wait stay in the kernel, and all get through lat
   expect(node.metric('connections_total')).toBe(128)
   node.state.isUp = true
   expect((await Promise.all(responses)).join('')).toBe('x'.repeat(200))
+})
+
+test('clients that have reset before they were accepted leave no slot taken', async () => {
+  using node = await setUp(1, { limits: { perNode: 9, perApp: 9, perPort: 9, perClient: 9 } })
+  node.publish(`${node.port}:22`)
+  const name = socketNameOf({ host, port: node.port })
+  for (let count = 0; count < 50; count++) {
+    const fd = mustSyscall('socket', AF_INET, SOCK_STREAM, 0)
+    mustSyscall('connect', fd, name, name.length)
+    refuseClient(fd)
+  }
+  await until(async () => (await ask(node.address, 'x')) === 'x', 'a client gets through')
+  await until(() => node.metric('connections') === 0, 'all connections are gone')
+  await Promise.all(Array.from({ length: 9 }, () => joined(open(node.address))))
 })
 
 test('a burst of datagrams is spread over turns of the event loop', async () => {
