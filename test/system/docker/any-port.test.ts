@@ -105,6 +105,11 @@ test('an app reaches every port, through a redeploy, a crash and a drain', async
   for (const app of ['shop', 'blog']) await user.ok(`deploy get.js --app ${app}`)
   expect(await fromProcess('shop', 'api:8000')).toStartWith('one ')
   expect(await fromProcess('blog', `${hosts.split(' ')[0]}:8000`)).toBe('refused')
+  // The app is not isolated, but the address for tunnels is only for the users of a node.
+  await user.ok('fns update shop/api --annotation fnd-deploy/ports="8000"')
+  const [{ address: tunnel }] = (await user.json('fns show shop/api')).tcp
+  expect(await user.get(`http://${tunnel}/cgi-bin/who`)).toStartWith('one ')
+  expect(await fromProcess('blog', tunnel)).toBe('refused')
   expect(await fromProcess('shop', 'front:9000')).toBe('refused')
   await run('httpd -p 9000 -h /www')
   expect(await fromProcess('shop', 'front:9000')).toBe(await run('hostname -i'))

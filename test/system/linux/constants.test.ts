@@ -31,6 +31,7 @@ test('the constants have the values of the headers', () => {
     'linux/fs',
     'asm/unistd',
     'stdio',
+    'sys/epoll',
   ]
   // The headers of Debian 12 are older than the first, and only x64 has the second.
   const absent = ['MFD_EXEC', ...(process.arch === 'x64' ? [] : ['__X32_SYSCALL_BIT'])]
