@@ -58,6 +58,20 @@ const apps = {
       'Within the last five minutes, the node refused connections above its [limit](../topics/databases.md#connections).',
     remedy: 'Use smaller connection pools.',
   },
+  'published-port-unavailable': {
+    meaning: 'The node cannot open a [published port](../topics/published-ports.md).',
+    remedy: 'Free the port, or publish another. The node tries again every second.',
+  },
+  'published-port-unserved': {
+    meaning:
+      'Within the last five minutes, the last client of a published port found no server behind it. It changes the exit code only with `--strict`.',
+    remedy: 'Check that the service runs, and the order of the two ports in `publish`.',
+  },
+  'published-port-full': {
+    meaning:
+      'Within the last five minutes, a published port dropped clients above its [limits](../topics/published-ports.md#limits). It changes the exit code only with `--strict`.',
+    remedy: "Block a flood in the host's firewall, or spread the clients over more nodes.",
+  },
   'redis-unavailable': {
     meaning:
       "The node cannot open its [Redis](../topics/redis.md) port or decrypt an app's password, or an app's containers cannot reach Redis.",

@@ -76,6 +76,9 @@ const runtimeSchema = () =>
     is_service: recent(t.Boolean()),
     is_static: recent(t.Boolean()),
     tcp: t.Optional(tcpPortsSchema()),
+    published: t.Optional(
+      t.Array(t.String(), { description: 'Its published ports, such as `2222/tcp -> 22`.' }),
+    ),
     holds_state: recent(t.Boolean({ description: 'It has a volume or a private port.' })),
     serves_http: t.Optional(
       t.Boolean({ description: 'Set while an instance with private ports runs.' }),
@@ -233,5 +236,12 @@ export const functionRoutes = {
 
 export function tcpPortsSchema() {
   const address = t.String({ description: '`host:port`, the same on every node.' })
-  return t.Array(t.Object({ port: t.Number(), address }), { description: 'Its private ports.' })
+  const is_for_tunnels = t.Optional(
+    t.Boolean({
+      description: 'The port is not in `tcp`, so only the users of a node can connect.',
+    }),
+  )
+  return t.Array(t.Object({ port: t.Number(), address, is_for_tunnels }), {
+    description: 'Its private ports.',
+  })
 }

@@ -34,6 +34,7 @@ interface PreparedImage extends Partial<DeclaredVolumes>, Partial<ImageProgram> 
   readonly pin: string
   readonly isLocal?: boolean
   readonly layers?: string
+  readonly ports?: readonly number[]
 }
 
 type ImagesDeps = AdminDeps & { readonly images: Images; readonly bundles: Bundles }
@@ -143,6 +144,7 @@ function progressStream(
           workingDir = '',
           entrypoint = [],
           cmd = [],
+          ports = [],
         }) => {
           const uncovered = uncoveredVolumes({ volumes, workingDir }, volume?.paths)
           finish({
@@ -152,6 +154,7 @@ function progressStream(
             ...(isLocal && { is_local: true }),
             ...(layers && { layers }),
             ...(uncovered.length > 0 && { uncovered_volumes: uncovered }),
+            ...(ports.length > 0 && { ports: [...ports] }),
             ...(entrypoint.length > 0 && { entrypoint: [...entrypoint], cmd: [...cmd] }),
           })
         },

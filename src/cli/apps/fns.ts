@@ -248,6 +248,7 @@ function describeFn(
     ...imageFields(fn.image_status),
     ...(fn.is_static ? [['mode', 'static site'] as const] : instances),
     ...(fn.tcp ?? []).map(({ port, address }) => ['tcp', `${port} at ${address}`] as const),
+    ...(fn.published ?? []).map(text => ['published', text] as const),
     ...nodesOf(fn),
     ...historyFields(history),
     ...processFields(fn.process_types),

@@ -16,7 +16,7 @@ import { describeScheduleWrite } from '../../output/schedule-text.ts'
 import { printable } from '../../output/terminal-text.ts'
 import { describeLeftBehind, type LeftBehind } from '../../project/left-behind.ts'
 import type { DeployOptions, DeployResult } from '../types.ts'
-import { hostNotes, listAddresses, prefixNotes, tcpNotes } from './addresses.ts'
+import { hostNotes, listAddresses, prefixNotes, publishedNotes, tcpNotes } from './addresses.ts'
 
 /** By `app/name`. */
 type Kinds = ReadonlyMap<string, FnKind | undefined>
@@ -117,8 +117,10 @@ function describeChanges(
   if (applied.length === 0) lines.push(`${name}: no changes`)
   else if (!isDry) lines.push(`deployed ${name}`)
   const width = Math.max(...functions.map(one => one.fn.length))
-  for (const { fn, version, staged, url, invoke_url, host_urls = [], tcp, has_web } of functions) {
-    const own = url ?? tcp?.[0]?.address ?? (has_web === false ? 'no URL' : invoke_url)
+  for (const one of functions) {
+    const { fn, version, staged, url, host_urls = [], tcp, published } = one
+    const fallback = one.has_web === false ? 'no URL' : one.invoke_url
+    const own = url ?? tcp?.[0]?.address ?? published?.[0] ?? fallback
     const address = staged
       ? `${staged.url} (${staged.percent}% of calls)`
       : listAddresses([...host_urls, own], isDev).join('  ')
@@ -128,5 +130,6 @@ function describeChanges(
   lines.push(...functions.flatMap(processNotes), ...functions.flatMap(hostNotes))
   lines.push(...functions.flatMap(prefixNotes))
   lines.push(...new Set(functions.flatMap(tcpNotes)), ...functions.flatMap(privateNotes))
+  lines.push(...functions.flatMap(publishedNotes))
   return lines.map(printable).join('\n')
 }

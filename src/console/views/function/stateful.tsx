@@ -18,14 +18,16 @@ import { Card } from '../../ui/layout.tsx'
 import { Memory } from '../../ui/memory.tsx'
 
 export function StatefulFigures({ fn, details }: { fn: WireFnMatch; details: RunningFn }) {
-  const { tcp, connections, restarts, last_exit: lastExit } = details
+  const { tcp, published, connections, restarts, last_exit: lastExit } = details
   const web = useCluster().services.find(one => one.fn_id === fn.fn_id && one.type === 'web')
   const usedBytes = useMemoryUse([fn.fn_id]).get(fn.fn_id)
   const offsiteAt = useCluster().status.data?.last_offsite_at
   const isUnknown = restarts === undefined
   const figures: Record<string, ComponentChildren> = {
     ...(web && { State: <State of={web.state} /> }),
-    ...(tcp && { Connections: connections === undefined ? none : count(connections) }),
+    ...((tcp ?? published) && {
+      Connections: connections === undefined ? none : count(connections),
+    }),
     Memory: <Memory usedBytes={usedBytes} limitMb={memoryLimitOf(fn)} />,
     ...(web && { Restarts: isUnknown ? none : count(restarts) }),
     ...(hasVolume(details) && { 'Last snapshot': <LastSnapshot name={fn.function} /> }),
@@ -64,6 +66,21 @@ function LastSnapshot({ name }: { name: string }) {
   )
 }
 
+export function PublishedPorts({ ports }: { ports: RunningFn['published'] }) {
+  if (ports === undefined) return null
+  return (
+    <Card title="Published ports" note="Open on every node">
+      <ul class="list">
+        {ports.map(text => (
+          <li key={text}>
+            <code class="grow">{text}</code>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  )
+}
+
 export function PrivateAddresses({ name, tcp }: { name: string; tcp: RunningFn['tcp'] }) {
   if (tcp === undefined) return null
   const [, fnName = ''] = name.split('/')
@@ -71,11 +88,13 @@ export function PrivateAddresses({ name, tcp }: { name: string; tcp: RunningFn['
   return (
     <Card title="Private addresses" note="The same on every node">
       <ul class="list labelled">
-        {tcp.flatMap(({ port, address }) =>
+        {tcp.flatMap(({ port, address, is_for_tunnels: isForTunnels }) =>
           [
             ...(host ? [{ label: 'In this app', text: `${host}:${port}`, what: 'name' }] : []),
             { label: 'On a node', text: address, what: 'address' },
-            { label: 'In config', text: `\${tcp:${fnName}:${port}}`, what: 'reference' },
+            ...(isForTunnels
+              ? []
+              : [{ label: 'In config', text: `\${tcp:${fnName}:${port}}`, what: 'reference' }]),
           ].map(({ label, text, what }) => (
             <li key={text}>
               <Badge>{label}</Badge>
