@@ -8,7 +8,10 @@ import { isWithin, mountedDirsOf, mountsOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 
-/** The directory of each name. Mounted names come first, and the row may not have them yet. */
+/**
+ * Maps each volume name to its directory. Mounted names come first, and are included even if the
+ * volume's row does not have them yet.
+ */
 export function namedDirsOf(
   { names = {} }: Volume,
   members: readonly FnRoute[],
@@ -76,7 +79,7 @@ export function wirePathsOf(
   })
 }
 
-/** Turns a path that begins with a directory into the names below `files`. */
+/** Splits a path that begins with a volume directory into its components below `files`. */
 export function namesOf(path: string, volumePaths: readonly string[]): string[] {
   const clean = `${posix.normalize(path)}/`
   const top = volumePaths.find(one => clean.startsWith(`${one}/`))
@@ -87,7 +90,10 @@ export function namesOf(path: string, volumePaths: readonly string[]): string[] 
   return [encodeURIComponent(top), ...clean.slice(top.length).split('/').filter(Boolean)]
 }
 
-/** A volume that was narrowed keeps the rest of its former path, without the new one. */
+/**
+ * Sorts paths so that the innermost one matches first. After a volume is narrowed, its former path
+ * still exists and holds everything except the new, inner path.
+ */
 export function innermostFirst(paths: readonly string[]): string[] {
   return paths.toSorted((a, b) => b.length - a.length)
 }

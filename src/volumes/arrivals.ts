@@ -1,4 +1,4 @@
-/** The target's part in a move: it builds the directory while the old home still serves. */
+/** The target node's part in a move: building the directory while the old home still serves. */
 import { FndError } from '../base/errors.ts'
 import { Serial } from '../base/serial.ts'
 import * as is from '../base/shape.ts'
@@ -12,7 +12,7 @@ import type { VolumeView } from './view.ts'
 
 const waitMs = 1000
 
-/** Responds with whether the copy is ready. The home asks until it is. */
+/** Responds with whether the copy is ready. The home polls until it is. */
 const stageMethod = new PeerMethod('volume.stage', {
   request: inHead(is.object({ name: is.text, number: is.positive })),
   response: inHead(is.boolean),
@@ -50,7 +50,7 @@ export class Arrivals {
     this.#arrivalOf(volume.id).job = undefined
     return this.#withLock(volume.id, async () => {
       if (snapshot !== undefined) await disk.stage(volume.id, snapshot)
-      // A move that the replacement of a member has cut short may have left its copy.
+      // An earlier move may have left a staged copy, if replacing the member interrupted it.
       else disk.unstage(volume.id)
       await disk.install(volume)
     })

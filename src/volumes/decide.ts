@@ -6,7 +6,7 @@ export const leaseMs = 10_000
 /** Allows for clocks that run at different rates, and for the time that a kill takes. */
 const fenceMs = leaseMs + 3000
 
-/** What one node knows of a home. `awaited` is a silence that is too short to act on. */
+/** A node's view of a home. `awaited` means that the home is silent, but not long enough to act. */
 export const contacts = ['connected', 'awaited', 'lost'] as const
 export type Contact = (typeof contacts)[number]
 
@@ -25,7 +25,7 @@ export function mayWrite(volume: Volume, confirmedAgoMs: number): boolean {
   return isServing && !isFenced(volume, confirmedAgoMs)
 }
 
-/** Undefined if the row agrees with the setting. */
+/** The lease's next state, or undefined if the row already agrees with the failover setting. */
 export function nextLease({ lease }: Volume, failsOver: boolean): Volume['lease'] | undefined {
   if (lease === (failsOver ? 'on' : 'off')) return undefined
   if (!failsOver) return 'off'
@@ -67,11 +67,11 @@ export function leaderStep(
 }
 
 /**
- * A write through a mapping changes a file's time only if its page is clean, and the kernel cleans
- * pages within about 35 s.
+ * A write through a memory map updates a file's time only if the page is clean, and the kernel
+ * writes dirty pages back within about 35 s.
  */
 const writeBackMs = 50_000
-/** Not every file system does so. */
+/** An idle volume is still read this often: some file systems keep the time after such a write. */
 const unreadMsMax = 600_000
 
 /** Whether a periodic snapshot can be left out, although files may be open for writing. */

@@ -11,9 +11,9 @@ import type { VolumeServers } from './snapshots/plan.ts'
 
 export interface CaptureOptions
   extends Pick<CaptureRequest, 'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin'> {
-  /** Without writers, the length of the pause does not matter. */
+  /** Whether anything may be writing. If not, the length of the pause does not matter. */
   readonly hasWriters?: boolean
-  /** Decides, after the copying ahead, whether `frozen` is needed. */
+  /** Called after the first copy, made while the app runs, to decide whether to call `frozen`. */
   readonly needsPause: (hasChanges: boolean) => Promise<boolean>
   /** Runs a task while nothing writes. */
   readonly frozen: (task: () => Promise<void>) => Promise<void>
@@ -28,7 +28,7 @@ export interface VolumeDisk {
   capture(volume: Volume, options: CaptureOptions): Promise<Captured>
   /** Builds or updates a copy. After a failure, call `unstage`. */
   stage(id: string, snapshot: StoredSnapshot): Promise<void>
-  /** Makes that copy, or else an empty directory, the one of the volume's epoch. */
+  /** Makes the staged copy, or else an empty directory, the directory of the volume's epoch. */
   install(volume: Volume): Promise<void>
   unstage(id: string): void
   /** Throws `FndError` if the disk is too full for any volume to be mounted. */
@@ -47,20 +47,20 @@ export interface VolumeUsers {
   snapshotTimesOf?(name: string): readonly SnapshotTimes[] | undefined
   /** Lets running calls finish, and stops the instances. */
   evict(name: string, user: string, reason: string): Promise<void>
-  /** The instances are about to be killed with their calls. */
+  /** Called just before the instances are killed, with their running calls. */
   onKill?(name: string, reason: string): void
   /**
-   * Finds the containers that mount the volume without the gate's knowledge. It adds those of the
+   * Finds the containers that mount the volume without the gate's knowledge. Adds those of the
    * versions that should run to the gate, and stops the others. Rejects if some may remain.
    */
   settleStrays?(name: string, gate: VolumeGate): Promise<void>
   /** Resolves when the clients that leave this node together with the volume have stopped. */
   waitForClients?(name: string): Promise<void>
-  /** Without `user`, the change concerns all. */
+  /** Called when the gate changes for `user`, or for all users if that is undefined. */
   onGateChange(name: string, user?: string): void
   /** Fetches the code. Rejects with `FndError` if this node cannot run it. */
   prepare(name: string): Promise<void>
-  /** The nodes that have the runtimes of all; undefined if all do. */
+  /** The nodes that have the runtimes of all the volume's functions. Undefined if all nodes do. */
   fittingNodes(name: string): Promise<readonly number[] | undefined>
 }
 

@@ -46,18 +46,24 @@ export function sourceOf(dir: string, path: string): string {
   return join(dir, 'files', encodeURIComponent(path))
 }
 
-/** One thread outlasts the minute between checks for changes, which cost less than its start. */
+/**
+ * One thread stays alive between the checks for changes, which run once a minute and cost less than
+ * starting a thread.
+ */
 const residentIdleMs = 90_000
-/** About the time that another thread takes to start. */
+/** How long a short job waits for the previous one: about the time to start another thread. */
 const turnMsMax = 100
-/** A node can go back to an earlier release until then, and those cannot work in a subvolume. */
+/**
+ * The first cluster version that uses subvolumes. Before it, a node can be downgraded to a release
+ * that cannot work in one.
+ */
 const subvolumesSince = 11
 const btrfsSnapshotSuffix = '.snapshot'
 
 export class Directories implements Disposable {
   readonly root: string
   readonly isOnBtrfs: boolean
-  /** Why the last snapshot could not be read from one of Btrfs, by the name of the volume. */
+  /** Why the last snapshot could not be read from a Btrfs snapshot, by the name of the volume. */
   readonly obstacles = new Map<string, string>()
   readonly #clusterVersion: () => number
   /** Keeps new names apart from those of an earlier run, which may still be being deleted. */
@@ -67,7 +73,7 @@ export class Directories implements Disposable {
   /** Each job has a thread of its own, so that a huge volume holds up no other. */
   readonly #threads = new Set<VolumeThread>()
   readonly #resident = new VolumeThread(residentIdleMs)
-  /** The next job gets the last one. */
+  /** A stack of idle threads: the next job gets the last one. */
   readonly #idle: VolumeThread[] = [this.#resident]
   readonly #turns = new Serial()
   readonly #staged = new Map<string, Staged>()
@@ -107,7 +113,7 @@ export class Directories implements Disposable {
   readonly run: VolumeThread['call'] = (name, ...args) =>
     this.#withThread(thread => thread.call(name, ...args))
 
-  /** Like `run`, for periodic checks. */
+  /** Like `run`, but queued so that periodic checks share one thread. */
   readonly check: VolumeThread['call'] = (name, ...args) =>
     this.#withThreadInTurn(thread => thread.call(name, ...args))
 
@@ -139,7 +145,7 @@ export class Directories implements Disposable {
       if (isSuspect) await rm(join(dir, 'catalog.db'), { force: true })
       throw error
     })
-    // A damaged pack that is in use again has just been written anew.
+    // A damaged pack that the new snapshot refers to has just been rewritten, so it is intact.
     for (const hash of damaged) if (hash in captured.packs) files.damaged.markRepaired(hash)
     return captured
   }
@@ -185,7 +191,7 @@ export class Directories implements Disposable {
       throw new FndError('disk-full')
   }
 
-  /** Files can be renamed from the result into `epochDir`. */
+  /** Creates a scratch directory, from which files can be renamed into `epochDir`. */
   scratch(epochDir?: string): Scratch {
     const dir = this.#newScratchDir(epochDir)
     mkdirSync(dir)
@@ -200,8 +206,8 @@ export class Directories implements Disposable {
   }
 
   /**
-   * The directory is gone at once, and its space is freed in the background. For a part of a
-   * volume, pass the `epochDir` that contains it.
+   * Removes a directory at once by renaming it, and frees its space in the background. For a part
+   * of a volume, pass the `epochDir` that contains it.
    */
   discard(dir: string, epochDir?: string): void {
     void this.discardAndWait(dir, epochDir)
@@ -292,7 +298,10 @@ export class Directories implements Disposable {
     })
   }
 
-  /** Short jobs take turns, so that they share one thread. */
+  /**
+   * Runs short jobs one at a time, so that they share a thread. A job that takes longer than
+   * `turnMsMax` continues, but no longer holds up the queue.
+   */
   #withThreadInTurn<T>(job: (thread: VolumeThread) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const start = () => this.#withThread(job).then(resolve, reject)

@@ -1,4 +1,4 @@
-/** The leader's part in `--volume-failover`: it asks the voters before it gives up a home. */
+/** The leader's part in `--volume-failover`: asking the voters before it gives up a home. */
 
 import { ignoreOperational } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
@@ -16,7 +16,7 @@ const contactMethod = new PeerMethod('volume.contact', {
   timeoutMs: 2000,
 })
 
-/** Leadership must not circle quickly if no voter reaches all homes. */
+/** Keeps leadership from passing around quickly when no voter reaches all homes. */
 const transferEveryMs = 60_000
 
 export class Failover {
@@ -60,7 +60,7 @@ export class Failover {
     }
   }
 
-  /** A home renews its lease through the leader, so it serves again under one that reaches it. */
+  /** A home renews its lease through the leader, so it can serve under a leader that reaches it. */
   #transferLeadership(to: number, { name }: Volume): void {
     const { cluster, log } = this.#deps
     const nowMs = cluster.clock.monotonicMs()

@@ -1,9 +1,10 @@
 /**
  * Changes the directory of a named volume in place, because other services may have it mounted.
- * They must be frozen meanwhile, so that none replaces a directory with a link.
+ * Those services must be frozen meanwhile, so that none replaces a directory with a link.
  *
  * A mount inside a volume needs a mount point there, which Docker cannot create in a read-only one.
- * Such a placeholder has a fixed time, by which a volume that has nothing else counts as empty.
+ * Such a placeholder has a fixed modification time, so that a volume with nothing but placeholders
+ * still counts as empty.
  */
 
 import {
@@ -24,9 +25,9 @@ import { fsyncDirSync } from '../base/files/fsync.ts'
 import { removeTree } from '../exec/files/remove-tree.ts'
 import { stepsTo } from '../exec/service/volume-mounts.ts'
 
-/** Reproducible images give their own files the time 0 or 1 s. */
+/** Not 0 or 1 s after the epoch, because reproducible images give those times to their files. */
 const placeholderTime = new Date('1971-01-01T00:00:00Z')
-/** An app can give any number of files that time, and the search runs on the event loop. */
+/** Bounds the search, which runs on the event loop: an app can give any file `placeholderTime`. */
 const placeholdersMax = 1000
 /** Snapshots and backups may have this name, so it must never change. */
 const pendingName = '.fnd-filling'
@@ -46,7 +47,7 @@ export function isUnfilled(dir: string, budget = { entries: placeholdersMax }): 
   }
 }
 
-/** False also if a file or a link is in the way, which is left to the daemon. */
+/** Whether the mount point is missing. False if a file or link is in the way: Docker handles it. */
 export function lacksMountPoint(dir: string, below: string): boolean {
   const step = stepsTo(below).find(one => !statsOf(join(dir, one))?.isDirectory())
   return step !== undefined && statsOf(join(dir, step)) === undefined
@@ -82,7 +83,10 @@ export function hasUnfinishedFill(dir: string): boolean {
   return existsSync(pending) && statsOf(pending)?.isDirectory() === true
 }
 
-/** It replaces no file, and so can be repeated. An app can make the work long: use a thread. */
+/**
+ * Moves the pending files into place. Replaces no file, and so can be repeated. Run it in a thread,
+ * because an app can make the work arbitrarily long.
+ */
 export function finishFill(dir: string): void {
   if (!hasUnfinishedFill(dir)) return
   fillFrom(join(dir, pendingName), dir)
@@ -102,7 +106,7 @@ function fillFrom(draft: string, dir: string): void {
   fsyncDirSync(dir)
 }
 
-/** With the mode. */
+/** Gives `path` the mode of `model`, and its owner too if fnd runs as root. */
 function copyOwner(model: string, path: string): void {
   const { uid, gid, mode } = lstatSync(model)
   if (process.geteuid?.() === 0) lchownSync(path, uid, gid)

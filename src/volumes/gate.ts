@@ -1,6 +1,6 @@
 /**
- * Everything that mounts a volume starts through its gate, which can stop or freeze all of it.
- * It admits one version of each user, which is the name of a function.
+ * Everything that mounts a volume starts through its gate, which can stop or freeze all of it. A
+ * user is the name of a function, and the gate admits one version of each user.
  */
 
 import { FndError } from '../base/errors.ts'
@@ -25,7 +25,7 @@ export const closeReasons = {
 
 export interface GateObserver {
   onChange(user: string): void
-  /** Its writers are about to be killed. */
+  /** Called just before the gate kills its writers. */
   onKill(reason: string): void
 }
 
@@ -36,7 +36,7 @@ interface Admission {
   version?: string | undefined
   closings: number
   whyClosed?: string
-  /** With the time that each gets to stop. */
+  /** The running writers, each with its grace period for stopping, in milliseconds. */
   readonly writers: Map<VolumeWriter, number>
 }
 
@@ -45,7 +45,7 @@ export class VolumeGate {
   readonly #admissions = new Map<string, Admission>()
   readonly #mounts = new WeakMap<VolumeWriter, readonly MountedDir[]>()
   readonly #frozen = new Set<VolumeWriter>()
-  /** Nothing starts during a freeze. */
+  /** Held by each start and each freeze, so that nothing starts during a freeze. */
   readonly #lock = new Serial()
   /** Whether anything may have written since this was last cleared. */
   wasUsed = true
@@ -54,7 +54,7 @@ export class VolumeGate {
     this.#observer = observer
   }
 
-  /** All that it has ever seen. */
+  /** Every user that the gate has seen, including those that no longer run. */
   get users(): string[] {
     return [...this.#admissions.keys()]
   }
@@ -77,7 +77,7 @@ export class VolumeGate {
     return this.#admissions.get(user)?.version
   }
 
-  /** The reason of the last closing. It completes a sentence that ends in "because". */
+  /** Why the gate was last closed to the user, as a clause that can follow "because". */
   whyClosedTo(user: string): string | undefined {
     return this.#admissions.get(user)?.whyClosed
   }
@@ -88,7 +88,7 @@ export class VolumeGate {
     this.#observer?.onChange(user)
   }
 
-  /** Returns the right to start writers, which lasts until the gate is next closed to the user. */
+  /** Returns a function that starts writers. It works until the gate is next closed to the user. */
   pass(user: string, graceMs: number, volume?: VolumeSpec): VolumeMount['start'] {
     const admission = this.#admissionOf(user)
     const { closings } = admission
@@ -112,7 +112,7 @@ export class VolumeGate {
     void writer.released.then(() => writers.delete(writer))
   }
 
-  /** Resolves when nothing of the user writes. `drain` lets instances finish first. */
+  /** Resolves when all the user's writers have stopped. `drain` lets instances finish first. */
   async close(user: string, reason: string, drain?: () => Promise<void>): Promise<void> {
     const admission = this.#admissionOf(user)
     admission.whyClosed = reason
@@ -133,7 +133,7 @@ export class VolumeGate {
     }
   }
 
-  /** Runs a task with the gate's lock. */
+  /** Runs a task while holding the gate's lock, so that no writer starts meanwhile. */
   withoutStarts(task: () => Promise<void>): Promise<void> {
     return this.#lock.run(task)
   }

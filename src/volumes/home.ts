@@ -50,11 +50,11 @@ export interface HomeDeps extends VolumeDeps {
 type ExclusiveWork = 'copy' | 'removal'
 type Task = 'arrive' | 'open' | 'move' | 'switch' | 'lease' | 'snapshot'
 
-/** Longer work goes on without its lane, so that it does not hold up other volumes. */
+/** A longer snapshot releases its lane and continues, so that it holds up no other volume. */
 const laneMsMax = 3000
 const retryMs = 1000
 const copyRoundsMax = 3
-/** After a longer round of a move, too much may have changed for a short pause. */
+/** After a longer copy round of a move, too much may have changed for a short pause. */
 const shortRoundMs = 2000
 
 export class Home {
@@ -71,7 +71,7 @@ export class Home {
   readonly #snapshotter: Snapshotter
   /** The periodic snapshots that are running, or waiting for the lock. */
   #periodicCount = 0
-  /** Periodic snapshots could displace the one that the target of a move is unpacking. */
+  /** Suspends periodic snapshots, which could displace the one that a move's target unpacks. */
   #isStaging = false
   /** `stopping`: the node takes a last snapshot. `ended`: the epoch is over, or the node closed. */
   #state: 'active' | 'stopping' | 'ended' = 'active'
@@ -112,7 +112,7 @@ export class Home {
     return volume === undefined || isFenced(volume, this.#confirmedAgoMs())
   }
 
-  /** After `advance`: whether it has left nothing to wait for, other than the next snapshot. */
+  /** Whether only the next snapshot is left to wait for. Valid after `advance`. */
   get isSettled(): boolean {
     return this.#tasks.size === 0 && this.mayWrite
   }
@@ -135,7 +135,7 @@ export class Home {
     return this.#snapshotter.longPause
   }
 
-  /** For how long the last pause still puts off the next periodic snapshot. */
+  /** For how long periodic snapshots are still postponed because of the last pause. */
   get restMs(): number {
     return this.#snapshotter.restMs
   }
@@ -195,7 +195,7 @@ export class Home {
     }
   }
 
-  /** Runs a task between two snapshots, while all users or `only` these stop. Calls wait. */
+  /** Runs a task between two snapshots, with all users or `only` some stopped. Calls wait. */
   exclusively<T>(
     work: ExclusiveWork,
     task: () => Promise<T>,
@@ -204,7 +204,7 @@ export class Home {
     const done = this.#withBothLocks(async () => {
       await this.#closeFor(work, only)
       const result = await task()
-      // Gigabytes may have been added, and the app need not wait until they are replicated.
+      // Reopen the gate first: the app need not wait while gigabytes of new files are replicated.
       await this.#switchVersion()
       await this.#snapshot(routine).catch(ignoreOperational)
       return result
@@ -216,9 +216,9 @@ export class Home {
     work: ExclusiveWork | 'release',
     only: readonly string[] | undefined,
   ): Promise<void> {
-    // A release or a removal may be the cure for whatever makes snapshots fail.
+    // A release or a removal may fix whatever makes snapshots fail, so only a copy is refused.
     const onFailure = work === 'copy' ? refuseCopy : ignoreOperational
-    // This one does most of the copying, while the app still serves.
+    // The first snapshot does most of the copying, while the app still serves.
     await this.#snapshot(routine).catch(onFailure)
     await this.#deps.groups?.waitForOthers(this.first.name, only)
     await this.#switching.close(closeReasons[work], only)
@@ -249,7 +249,8 @@ export class Home {
 
   /**
    * Runs a job or the release command of a version, while only its own service is stopped. The
-   * command may wait for another service or job on the volume, so those start and get snapshots.
+   * command may wait for another service or job on the volume, so those can still start, and
+   * snapshots continue.
    */
   runCommand<T>(
     names: readonly [user: string, ...former: string[]],
@@ -276,7 +277,7 @@ export class Home {
   async shutDown(): Promise<void> {
     const { view } = this.#deps
     if (this.#state === 'active') this.#state = 'stopping'
-    // The node may exit before a command ends, and the other services' writes must not wait for it.
+    // The node may exit before a running command ends, so save the other services' writes now.
     if (this.#switching.runningCommands.size > 0) await this.snapshot(routine)
     return this.#withBothLocks(async () => {
       await Promise.all(this.gate.users.map(user => this.gate.close(user, closeReasons.shutdown)))
@@ -336,7 +337,7 @@ export class Home {
   #switchVersion(): Promise<void> {
     return this.#switching.switchVersions(
       () => this.mayWrite,
-      // The new version may be the cure for whatever makes snapshots fail.
+      // The new version may fix whatever makes snapshots fail, so a failure does not block it.
       reason => this.#snapshot(reason).catch(ignoreOperational),
     )
   }
@@ -354,7 +355,7 @@ export class Home {
         restores === undefined
           ? `the move to ${view.nodeText(to)} failed: ${error.message}`
           : error.message
-      // If the handover is still on its way, only one of the two changes takes effect.
+      // If the handover is still being committed, only one of the two changes takes effect.
       await view.change(this.#current(), { do: 'open', failure })
     }
   }
@@ -367,7 +368,7 @@ export class Home {
     }
     await this.#deps.users.waitForClients?.(this.first.name)
     await this.#deps.groups?.waitForOthers(this.first.name)
-    // A release command may have the directory, and must not lose it halfway.
+    // A release command may have the directory mounted, and must not lose it halfway.
     await this.#withBothLocks(() => this.#deps.view.change(this.#current(), { do: 'close' }))
   }
 

@@ -1,6 +1,6 @@
 /**
- * Keeps a container's files its own when the `userns-remap` of its daemon changes, as it also can
- * in a move or a restore.
+ * Keeps a container the owner of its files when the `userns-remap` range of its Docker daemon
+ * changes, which can also happen through a move or a restore.
  *
  * The owners alone do not show which offset they include. So an empty file beside the directories
  * of the paths names each range of ids that files may have, and snapshots and backups carry it
@@ -15,16 +15,19 @@ import type { Directories } from './directories.ts'
 import { type IdOffsets, rangeIds } from './disk/shift-owners.ts'
 
 const unmapped: IdOffsets = { uid: 0, gid: 0 }
-/** The name of a path's directory is encoded, and so has no `#`. */
+/** Cannot match the directory of a path, whose name is URL-encoded and so has no `#`. */
 const markerPattern = /^#ids-(\d+)-(\d+)$/
 
 export function isIdMarker(name: string): boolean {
   return markerPattern.test(name)
 }
 
-/** `dir` is the directory of an epoch, or a copy. Nothing may have it mounted. It needs root. */
+/**
+ * Shifts the owners of all files into the range `to`, which needs root. `dir` is the directory of
+ * an epoch, or a copy. Nothing may have it mounted.
+ */
 export async function shiftToRange(dirs: Directories, dir: string, to: IdOffsets): Promise<void> {
-  // Such a daemon maps single ids, which no offset describes.
+  // A daemon whose range overlaps the unmapped ids maps single ids, which no offset describes.
   if (!isSame(to, unmapped) && overlaps(to, unmapped)) return
   const files = join(dir, 'files')
   const marked = markedRanges(files)
@@ -62,7 +65,7 @@ function isSame(a: IdOffsets, b: IdOffsets): boolean {
   return a.uid === b.uid && a.gid === b.gid
 }
 
-/** An id in both ranges might have been changed already. */
+/** Whether two ranges overlap. For an id in both, nothing shows whether it was shifted already. */
 function overlaps(a: IdOffsets, b: IdOffsets): boolean {
   const isNear = (x: number, y: number) => x !== y && Math.abs(x - y) < rangeIds
   return isNear(a.uid, b.uid) || isNear(a.gid, b.gid)

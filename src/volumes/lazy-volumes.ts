@@ -79,7 +79,7 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return this.#loaded?.service.view.get(volumeNameOf(route))?.home ?? 0
   }
 
-  /** Undefined unless the volume's node is overdue. */
+  /** For how long the volume's home has been silent. Undefined if it is connected or restarting. */
   homeSilentMs(route: FnRoute): number | undefined {
     const silentMs = this.#loaded?.service.view.silentMs(this.homeOf(route) ?? 0) ?? 0
     return silentMs > 0 ? silentMs : undefined
@@ -110,11 +110,15 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return this.#loaded ? this.#loaded.service.refusalOf(volume) : new FndError('volume-busy')
   }
 
-  /** Calls wait for a rollout's new instances, so that the old version gets them if those fail. */
+  /**
+   * Like `refusalOf`, but calls also wait while a rollout starts its new instances, so that the old
+   * version gets the calls if those fail.
+   */
   callRefusalOf(volume: VolumeSpec): FndError | undefined {
     const route = this.#members.of(volume.name).find(({ fn }) => fn.name === volume.user)
     const rollout = route?.rollout
-    // A member's rollout outlasts its start, and the other members must reach it meanwhile.
+    // The rollout of a replica group's member outlasts its start, and the other members must be
+    // able to reach it meanwhile.
     if (route && rollout && groupOfRoute(route)) return this.refusalOf(volume)
     const isReplacing = rollout?.steps[this.#cluster.nodeId] === 'replace'
     return isReplacing && !rollout?.workers?.areSwitched

@@ -4,7 +4,7 @@ import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
 export class VolumeMembers {
-  /** By `app/function`. The volume of that name has the function's paths of `--volume`. */
+  /** By `app/function`, which also names the volume that holds the function's `--volume` paths. */
   readonly routes = new Map<string, FnRoute>()
   #byVolume: Map<string, FnRoute[]> | undefined
 

@@ -1,6 +1,7 @@
 /**
- * `fnd volumes merge`. It copies the named volumes of one row into another, and then gives that row
- * their names in one entry. Until then the first row counts, so an interrupted merge loses nothing.
+ * `fnd volumes merge`. Copies the named volumes of the source row into the target row, and then
+ * moves their names to the target in one log entry. The source stays in effect until then, so an
+ * interrupted merge loses nothing.
  */
 
 import { existsSync, readdirSync, renameSync } from 'node:fs'
@@ -27,7 +28,7 @@ const isCopy = is.object({
   from: is.text,
   into: is.text,
   snapshot: is.positive,
-  /** The new directory of each present one. */
+  /** Maps each directory of the source volume to its new directory in the target. */
   moves: is.record(is.text),
 })
 
@@ -52,7 +53,7 @@ export class Merging {
     service.deps.cluster.handlers.register({ calls: copyMethod.serve(copy => this.#copy(copy)) })
   }
 
-  /** `reassign` stores a function again, which gives it the row that has its names. */
+  /** `reassign` stores a function again, which assigns it to the row that now has its names. */
   async merge(
     from: string,
     into: string,
@@ -65,7 +66,7 @@ export class Merging {
     const named = namedDirsOf(await this.#service.require(from), users.members.of(from))
     const moves = Object.fromEntries(Array.from(named, ([name, dir]) => [dir, newDirOf(name)]))
     this.#checkAllAreNamed(from, snapshot, moves)
-    // This fails if an earlier merge has moved the names, whose files may be newer by now.
+    // `addNames` fails if an earlier merge has moved the names, whose files may be newer by now.
     await view.addNames(from, Object.fromEntries(named))
     await this.#checkFits(snapshot, into)
     const copy = { from, into, snapshot: snapshot.number, moves }

@@ -33,7 +33,10 @@ export interface EarlierFiles {
   readonly uploads: { merge(spec: FnSpec, dir: string, gate: VolumeGate): Promise<void> }
 }
 
-/** `dir` is the directory of an epoch, or a copy without `earlier`. Rejects with `FndError`. */
+/**
+ * `dir` is the directory of an epoch, or a copy, for which `earlier` is omitted. Rejects with
+ * `FndError`.
+ */
 export async function mountOf(
   deps: MountDeps,
   spec: FnSpec,
@@ -71,7 +74,7 @@ export async function mountOf(
     if (stats.uid !== owner && !hasOwnUser(deps, spec) && isRoot)
       await deps.dirs.run('changeOwner', one.source, owner)
     if (hash === undefined && spec.isService) await takeFromProcess(deps, spec, one.source)
-    // The daemon may map uids. Only fnd can enter the directory above.
+    // The daemon may map uids, so let everyone write. Only fnd can enter the parent directory.
     if (hash === undefined && !spec.isService && (stats.mode & 0o777) === 0o755)
       chmodSync(one.source, 0o777)
   }
@@ -79,7 +82,8 @@ export async function mountOf(
     let owner = uid
     if (hash === undefined && isRoot) {
       const { engine } = deps.exec.docker
-      // The daemon may have restarted unnoticed. A function cannot afford to ask at each start.
+      // The daemon may have restarted with other offsets, so a service asks it at each start. That
+      // would be too slow for a function.
       const { idOffsets } = await (spec.isService ? engine.rereadFacts() : engine.facts())
       if (!gate.hasWriters) await shiftToRange(deps.dirs, dir, idOffsets)
       owner += idOffsets.uid
@@ -127,7 +131,10 @@ async function prepareNamed(
   )
 }
 
-/** The service may have run as a process before, with a uid that no image knows. */
+/**
+ * Gives the files to the image's user if the service ran as a process before, with a uid that no
+ * image knows.
+ */
 async function takeFromProcess(
   { exec, dirs }: MountDeps,
   spec: FnSpec,
@@ -137,7 +144,7 @@ async function takeFromProcess(
   await dirs.run('changeOwner', dir, (await findImageUser(exec.docker, spec)).uid)
 }
 
-/** Such a container runs as the user that its image names, or that its entry point changes to. */
+/** Whether the function is a container whose user is chosen by its image or its entry point. */
 export function hasOwnUser({ exec, config }: MountDeps, spec: FnSpec): boolean {
   return !exec.driver.takes(spec.image) && !isConfined(spec, config.docker)
 }

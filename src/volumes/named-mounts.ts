@@ -39,7 +39,8 @@ export async function fillIfEmpty(
     await using _ = await gate.freezeWriters()
     await dirs.run('finishFill', source)
   }
-  // A service that is running has had its turn, and its entry point may have chosen another owner.
+  // A running service had its chance to fill the volume when it started, and its entry point may
+  // have chosen another owner since.
   if (existsSync(source) && (gate.isUsedBy(spec.fnName) || !isUnfilled(source))) return
   await using scratch = dirs.scratch(dir)
   const draft = join(scratch.dir, 'image')
@@ -52,7 +53,7 @@ export async function fillIfEmpty(
   const roots = [0, (await docker.engine.facts()).idOffsets.uid]
   const isUnclaimed = roots.includes(present.uid) && (present.mode & 0o777) === 0o755
   const differs = (['uid', 'gid', 'mode'] as const).some(key => present[key] !== wanted[key])
-  // A front server must not take an empty directory from the app that is going to write to it.
+  // A web server must not take ownership of an empty directory from the app that will write there.
   if (!hasFiles && !(differs && (isUnclaimed || (isOfImage && !isReadOnly)))) return
   await using _ = await gate.freezeWriters()
   if (!isUnfilled(source)) return

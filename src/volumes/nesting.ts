@@ -43,8 +43,8 @@ export function narrowTo(dir: string, path: string): void {
 }
 
 /**
- * Moves the stored paths inside `path` into its directory, which must exist. One whose place is
- * taken by other files stays a path of its own, which `fnd volumes` lists as not mounted.
+ * Moves the stored paths inside `path` into its directory, which must exist. If other files occupy
+ * the destination of a path, it stays separate, and `fnd volumes` lists it as not mounted.
  */
 export function widenTo(dir: string, path: string): void {
   const base = sourceOf(dir, path)
@@ -54,7 +54,7 @@ export function widenTo(dir: string, path: string): void {
   }
 }
 
-/** A link to a directory does not count. */
+/** Whether `below` is a directory in `base`. A link to a directory does not count, at any level. */
 export function hasDirectory(base: string, below: string): boolean {
   return stepsTo(below).every(step =>
     lstatSync(join(base, step), { throwIfNoEntry: false })?.isDirectory(),
@@ -74,7 +74,10 @@ export function moveUnlessTaken(from: string, to: string): boolean {
   return true
 }
 
-/** They get the owner and mode of `model`. Returns false if a file or a link is in the way. */
+/**
+ * Creates the missing parents of `below`, with the owner and mode of `model`. Returns false if a
+ * file or a link is in the way.
+ */
 function makeParents(base: string, below: string, model: string): boolean {
   const { uid, gid, mode } = lstatSync(model)
   for (const step of stepsTo(below).slice(0, -1)) {

@@ -3,7 +3,7 @@
  * row that names that home, a phase and the snapshots. Two rules protect the data: only the home
  * writes, through its gate, and fnd discards a former directory only if a snapshot has all of it.
  *
- *   LazyVolumes        The rest of the node calls it. It loads this code at the first volume.
+ *   LazyVolumes        The entry point for the node. Loads this code at the first volume.
  *   NodeVolumes        Builds the parts below, and mounts volumes for processes.
  *   VolumeView         Reads the rows, and proposes changes to them.
  *   VolumeReconciler   Acts on the rows, with a `Home` for each volume of this node.
@@ -88,7 +88,7 @@ export class NodeVolumes implements AsyncDisposable {
   readonly #adoption: Adoption
   readonly #uploads: UploadTakeover
   readonly #creating = new Map<string, Promise<void>>()
-  /** The first election follows the opening of the store, however long that took. */
+  /** Startup is timed from here: the first election begins only once the store is open. */
   readonly #openedMs = performance.now()
   readonly #resources = new DisposableStack()
 
@@ -164,7 +164,7 @@ export class NodeVolumes implements AsyncDisposable {
     )
   }
 
-  /** Call it when a function with a volume has changed. */
+  /** Must be called when a function with a volume has changed. */
   wake(): void {
     this.reconciler.wake()
     this.space.wake()
@@ -208,7 +208,10 @@ export class NodeVolumes implements AsyncDisposable {
     })
   }
 
-  /** Services that become members must stay where they run, and then move one at a time. */
+  /**
+   * The node on which a service runs while it joins a replica group. New members must stay where
+   * they run, and then move one at a time.
+   */
   async #findRunningMember({ fn, rollout }: FnRoute): Promise<number | undefined> {
     if (rollout === undefined || replicaGroupOf(fn.annotations) === undefined) return undefined
     return (await this.deps.queries.allInstances(fn.id)).total.instances[0]?.node
@@ -227,7 +230,7 @@ export class NodeVolumes implements AsyncDisposable {
   /** Waits for a move that is about to end, and for a home that restarts. */
   async settled(name: string): Promise<Volume> {
     await this.require(name)
-    // A backup would otherwise wait for a volume that cannot be unpacked, and hold up all others.
+    // Give up on a volume that cannot be unpacked, or a backup would wait and hold up all others.
     const whyUnusable = (volume: Volume) => this.whyLost(volume) ?? this.#whyNotArriving(volume)
     const isSettled = () => {
       const volume = this.view.get(name)
@@ -283,7 +286,7 @@ export class NodeVolumes implements AsyncDisposable {
     return isOpen && (mayWait || this.whyFull(name) === undefined)
   }
 
-  /** Why a call cannot start here. With `volume-busy`, it is offered again. */
+  /** Why a call cannot start here. After `volume-busy`, the call is tried again. */
   refusalOf(volume: VolumeSpec): FndError | undefined {
     const home = this.reconciler.homes.get(volume.name)
     if (this.admits(volume) && home?.mayWrite && !this.reconciler.isInDoubt) return undefined
@@ -339,7 +342,7 @@ export class NodeVolumes implements AsyncDisposable {
     })
   }
 
-  /** A function may not start without its data, so its trial gets a copy of the last snapshot. */
+  /** A function might not start without its data, so its trial gets a copy of the last snapshot. */
   async tryOnCopy(spec: FnSpec, start: (mount: VolumeMount) => Promise<Trial>): Promise<Trial> {
     await this.deps.cluster.readBarrier.linearize()
     const volume = this.view.get(spec.volume?.name ?? '')
@@ -360,7 +363,7 @@ export class NodeVolumes implements AsyncDisposable {
     }
   }
 
-  /** The node may never return, so the others get what was written last. */
+  /** Takes a last snapshot of each volume for the other nodes, as this one may never return. */
   async [Symbol.asyncDispose](): Promise<void> {
     using _ = this.#resources
     const { clock, peers } = this.deps.cluster

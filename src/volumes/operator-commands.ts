@@ -103,7 +103,7 @@ export class OperatorCommands {
     return this.#reports.list()
   }
 
-  /** The other methods take a volume's name. `given` may also be a function that shares it. */
+  /** Resolves `given`, a volume or a function that shares one, to the name for other methods. */
   async nameOf(given: string): Promise<string> {
     const { view, users } = this.#service
     await this.#cluster.readBarrier.linearize()
@@ -111,7 +111,7 @@ export class OperatorCommands {
     return route === undefined || view.get(given) ? given : volumeNameOf(route)
   }
 
-  /** Turns a path as the function `user` sees it into the one that the other methods take. */
+  /** Converts a path as the function `user` sees it into the one that the other methods take. */
   async pathOf(name: string, user: string, path: string): Promise<string> {
     const volume = await this.#service.require(name)
     return storedPathOf(volume, this.#service.users.members.of(name), user, path)
@@ -121,7 +121,7 @@ export class OperatorCommands {
     return this.#service.users.members.of(name).map(({ fn }) => fn.id)
   }
 
-  /** For a restore. The names leave any other volume of the app. */
+  /** For a restore: assigns the names to this volume, taking them from the app's other volumes. */
   async replaceNames(name: string, names: DirsByName): Promise<void> {
     await this.#service.view.addNames(name, names, true)
   }
@@ -137,7 +137,7 @@ export class OperatorCommands {
     return (await this.#service.homeOf(name)).snapshot(reason)
   }
 
-  /** Takes volumes of one app together, and returns a snapshot or a failure for each. */
+  /** Snapshots volumes of one app together, and returns a snapshot or a failure for each. */
   async snapshotTogether(
     names: readonly string[],
     reason: SnapshotReason,
@@ -178,7 +178,7 @@ export class OperatorCommands {
     if (volume.losses !== undefined) await this.#service.view.change(volume, { do: 'acknowledge' })
   }
 
-  /** Even a forced move loses nothing if the home can still hand over. Returns whether it could. */
+  /** Returns whether the home could hand over. If so, even a forced move loses nothing. */
   async move(name: string, to: number, isForced: boolean): Promise<boolean> {
     const { view } = this.#service
     const { home, epoch } = await this.#service.require(name)
@@ -217,7 +217,7 @@ export class OperatorCommands {
     await this.#relocate(name, ({ home }) => ({ do: 'move', to: home, restores }))
   }
 
-  /** Without a path, or with the only one, the snapshots are deleted too. */
+  /** Removes a path or the volume. Without a path, or with the only one, snapshots go too. */
   async remove(name: string, path?: string): Promise<void> {
     const { nodeId, peers, state } = this.#cluster
     const { users, dirs } = this.#service
@@ -245,7 +245,7 @@ export class OperatorCommands {
       if (all.length > 1 || users.members.byVolume.has(name)) {
         return home.exclusively('removal', async () => {
           checkUnused()
-          // A narrowed path leaves this directory at its first mount, which may be yet to come.
+          // A narrowed path is moved out of `source` at its first mount, which may be yet to come.
           for (const mounted of mountedDirsOf(users.members.of(name)))
             narrowTo(dirs.dirOf(home.first), mounted)
           rmSync(stateFileOf(source), { force: true })
@@ -290,7 +290,7 @@ export class OperatorCommands {
     return takeUnwrittenSnapshot(this.#service, name)
   }
 
-  /** The app stops only while the files are renamed into place. */
+  /** Unpacks a tar into a path. The app stops only while the files are renamed into place. */
   async copyIn(
     name: string,
     path: string,
@@ -363,7 +363,7 @@ export class OperatorCommands {
       withOwners: process.geteuid?.() === 0,
     })
     const tops = readdirSync(draft)
-    // A link in this place would be followed by the mount.
+    // A path's directory must not be a link, because the mount would follow it.
     const isValid = (top: string) =>
       isRecord(top)
         ? lstatSync(join(draft, top)).isFile()
@@ -408,7 +408,7 @@ export class OperatorCommands {
     }
   }
 
-  /** Without a snapshot, only the home has the files. */
+  /** Rejects unless this node is the home. Without a snapshot, no other node has the files. */
   async #requireOwn(name: string): Promise<Volume> {
     const volume = await this.#service.require(name)
     if (volume.home === this.#cluster.nodeId) return volume
@@ -433,7 +433,7 @@ export class OperatorCommands {
     })
   }
 
-  /** Rejects if the failure may pass by itself, because that is no reason to give up writes. */
+  /** Why snapshots fail. Rejects on a transient failure, which is no reason to give up writes. */
   async #whyNoSnapshot(name: string): Promise<string | undefined> {
     try {
       await this.snapshot(name, routine)
@@ -479,7 +479,7 @@ export class OperatorCommands {
   }
 }
 
-/** fnd keeps these files beside the directories of a volume's paths. */
+/** Whether this is an id marker or sync state, which lie beside the directories of the paths. */
 function isRecord(name: string): boolean {
   return isIdMarker(name) || isStateFile(name)
 }

@@ -15,7 +15,7 @@ export function fileAdvice(path: string): string {
     : `pass --volume ${shellWord(dirname(path))}`
 }
 
-/** This is no refusal, because some programs do give a directory such a name. */
+/** Warns of paths that look like files. They are allowed, as some programs name directories so. */
 export function fileNotices(added: readonly string[]): Notice[] {
   return added
     .filter(path => fileEnding.test(path))
@@ -28,7 +28,10 @@ export function fileNotices(added: readonly string[]): Notice[] {
     )
 }
 
-/** For a path that a change removes. `paths` are those after it; undefined if it deletes `name`. */
+/**
+ * The notice for a path that a change removes. `paths` are the volume's paths after the change, or
+ * undefined if the change deletes the function.
+ */
 export function removalNotice(
   name: string,
   path: string,

@@ -26,7 +26,7 @@ export function isShipped(bundle: Bundle, path: string): boolean {
   return stepsTo(mountPathOf(bundle, path)).every(step => {
     const statIn = (layer = dir) => lstatSync(join(layer, step), { throwIfNoEntry: false })
     const stats = statIn(dir) ?? statIn(base)
-    // A layer marks what it has removed with a device.
+    // A layer marks a removed entry with a character device (a whiteout).
     if (stats === undefined || stats.isCharacterDevice()) return false
     if (!stats.isDirectory())
       throw refuse(

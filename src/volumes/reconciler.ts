@@ -1,7 +1,7 @@
 /**
  * Acts on the rows of volumes. At each tick, it lets the `Home` of each of this node's volumes do
  * what the row calls for. On the leader it also moves volumes off drained and lost nodes. Each step
- * is derived from the row anew, so a crash at any point is followed by the right one.
+ * is derived from the row anew, so the work resumes correctly after a crash at any point.
  */
 
 import { ignoreOperational } from '../base/errors.ts'
@@ -21,9 +21,9 @@ const pace = { busyMs: 250, restMs: 1000 }
 /** How often settled volumes are visited, to renew leases and to start snapshots. */
 const settledMs = 850
 const renewEveryMs = leaseMs / 5
-/** A process that has stood still for this long may have been given up. */
+/** If this process was suspended for this long, the cluster may have given up on the node. */
 const stallMs = 2000
-/** How long it then holds calls, if no majority confirms that it is still the home. */
+/** How long a node holds calls after a stall, unless a majority confirms that it is the home. */
 const doubtMs = 10_000
 
 export class VolumeReconciler implements Disposable {

@@ -136,7 +136,7 @@ export class VolumeReports {
       const problem = await this.#askHome(volume)
       return problem && `${where}: ${problem}`
     } catch (error) {
-      // A node loads the method when it learns of its first volume.
+      // A node registers this peer method only when it learns of its first volume.
       if (Object(error).code === 'peer-method-unknown') return undefined
       return ignoreOperational(error) ?? `${where}, which does not respond`
     }

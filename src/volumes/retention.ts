@@ -3,7 +3,7 @@ import type { SnapshotReason, StoredSnapshot } from '../model/volume.ts'
 
 const hourMs = 3_600_000
 const latestMax = 5
-/** Those that someone asked for, or that precede a change. */
+/** How many snapshots of each kind are kept that someone asked for, or that precede a change. */
 const eventsMax = 10
 const periods = [
   // A deploy or a move takes several snapshots within seconds.
@@ -28,7 +28,7 @@ function undoPoints(all: readonly StoredSnapshot[], nowMs: number): StoredSnapsh
   })
 }
 
-/** The files from before each recent search. Only an operator may delete these snapshots. */
+/** The undo point from before each recent search. Only an operator may delete these snapshots. */
 export function firstUndoPoints(all: readonly StoredSnapshot[], nowMs: number): StoredSnapshot[] {
   const points = undoPoints(all, nowMs)
   return points.filter(
@@ -36,7 +36,7 @@ export function firstUndoPoints(all: readonly StoredSnapshot[], nowMs: number): 
   )
 }
 
-/** The snapshots from before a search that still goes on. Any of them may be tried next. */
+/** The snapshots from before an ongoing search, any of which the operator may restore next. */
 function searched(all: readonly StoredSnapshot[], nowMs: number): StoredSnapshot[] {
   const lastMs = undoPoints(all, nowMs).at(-1)?.atMs ?? -Infinity
   const first = firstUndoPoints(all, nowMs).at(-1)
@@ -55,7 +55,7 @@ export function snapshotsToDrop(all: readonly StoredSnapshot[], limitBytes: numb
     ...lastOf(eventsMax, reason => reason === 'manual'),
     ...lastOf(eventsMax, reason => reason === 'restore'),
     ...lastOf(eventsMax, reason => reason === 'deploy'),
-    // Restores are counted apart, so that a search does not displace what it is looking for.
+    // Restores are counted separately, so that a search does not displace the wanted snapshot.
     ...lastOf(eventsMax, reason => !['manual', 'deploy', 'periodic', 'restore'].includes(reason)),
     ...periods.flatMap(({ ms, count }) => {
       const lastByPeriod = new Map(all.map(one => [Math.floor(one.atMs / ms), one]))

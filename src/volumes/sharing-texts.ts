@@ -1,7 +1,7 @@
 /** Describes what mounts a volume, for the command line and the console. Pure. */
 import type { WireVolume } from '../wire/volumes.ts'
 
-/** The functions that mount it, as `app/function`. */
+/** The functions that mount the volume, as `app/function`. */
 export function usersOf({ function: name, paths }: WireVolume): string[] {
   const all = paths
     .filter(({ mounted }) => mounted)

@@ -5,7 +5,7 @@ import { routine, type SnapshotReason } from '../model/volume.ts'
 import type { VolumeUsers } from './deps.ts'
 import { closeReasons, type VolumeGate } from './gate.ts'
 
-/** A daemon that restarts is back sooner, and calls and rollouts wait for it. */
+/** How long calls and rollouts wait for the Docker daemon. A restart of it takes less. */
 const dockerWaitMs = 5000
 
 /** The gate cannot open for these versions, because only Docker knows who else has the volume. */
@@ -42,14 +42,14 @@ export class Switching {
     return isCurrent ? outage.error : undefined
   }
 
-  /** The users of which the gate does not admit the version that should run. */
+  /** The users for which the gate does not admit the version that should run. */
   outdated(): string[] {
     const wanted = this.#users.versionsOf(this.#name)
     const all = new Set([...this.#gate.users, ...wanted.keys()]).difference(this.#commandUsers())
     return [...all].filter(user => this.#gate.versionOf(user) !== wanted.get(user))
   }
 
-  /** Resolves when nothing of these users writes, or by default nothing at all. */
+  /** Stops the writers of the users in `only`, or by default of all, and resolves when done. */
   async close(reason: string, only?: readonly string[]): Promise<void> {
     const [name, gate, users] = [this.#name, this.#gate, this.#users]
     // Containers that have outlived fnd are known by now, unless the gate has never been open.
@@ -63,14 +63,14 @@ export class Switching {
     await this.#settleStrays()
   }
 
-  /** All outdated users stop before any starts, because one may be another under a new name. */
+  /** All outdated users stop before any starts, because a new user may be an old one renamed. */
   async switchVersions(
     mayWrite: () => boolean,
     snapshot: (reason: SnapshotReason) => Promise<unknown>,
   ): Promise<void> {
     if (!mayWrite() || this.outdated().length === 0) return
     const survivors = await this.#findSurvivors()
-    // These must be adopted before their time runs out, however long the others take to stop.
+    // Survivors must be adopted before their time runs out, however long the others take to stop.
     if (mayWrite()) for (const user of survivors) this.#open(user)
     const outdated = this.outdated()
     if (outdated.length === 0) return
@@ -117,7 +117,7 @@ export class Switching {
     return areReleased ? routine : 'rollout'
   }
 
-  /** The users of which containers of the version that should run have outlived fnd. */
+  /** The users whose containers have survived a restart of fnd, and have the wanted version. */
   async #findSurvivors(): Promise<string[]> {
     const [name, gate, users] = [this.#name, this.#gate, this.#users]
     if (this.#lastVersions.size > 0 || users.settleStrays === undefined) return []

@@ -122,7 +122,8 @@ export class FunctionUsers implements VolumeUsers {
         gate.add(spec.fnName, one.container, stopTimeoutMsOf(spec), spec.volume)
       }
     } catch (cause) {
-      // A service that needs no daemon must start without one, but not beside a known writer.
+      // A service that does not use Docker must start without the daemon, but not while a container
+      // is known to write to the volume.
       const hasOrphan = cause instanceof FndError && cause.code === 'container-refused'
       if (usesDocker || hasOrphan || !isOperational(cause)) throw cause
       if (!gate.hasWriters) this.#requireUnmounted(name)

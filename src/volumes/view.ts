@@ -53,7 +53,7 @@ export class VolumeView {
     })
   }
 
-  /** False until all nodes have been upgraded. */
+  /** Whether the rows can record failovers. False until all nodes have been upgraded. */
   get recordsFailovers(): boolean {
     return this.#cluster.state.clusterVersion() >= failoverRecordsSince
   }
@@ -66,14 +66,14 @@ export class VolumeView {
     return [...this.#volumes.values()]
   }
 
-  /** Throws `FndError` if it has been dropped. */
+  /** Throws `FndError` if the snapshot has been dropped. */
   snapshot({ id, name }: Volume, number: number): StoredSnapshot {
     const found = this.#cluster.state.volumeSnapshots(id).find(one => one.number === number)
     if (found !== undefined) return found
     throw new FndError('volume-not-found', { detail: `${name} has no snapshot ${number}` })
   }
 
-  /** Rejects with `volume-changed` if the row is no longer this one. */
+  /** Proposes a change. Rejects with `volume-changed` if the row has a newer revision by then. */
   async change({ id, revision }: Volume, change: VolumeChange, audit?: Audit): Promise<void> {
     const outcome = await this.#cluster.state.propose({
       type: 'volume.change',
@@ -85,7 +85,10 @@ export class VolumeView {
     if (!outcome.ok) throw new FndError(outcome.code)
   }
 
-  /** Call it before files are stored under these names. Rejects if one stands for other files. */
+  /**
+   * Records names in the volume's row, which must precede storing files under them. Rejects if a
+   * name already stands for other files.
+   */
   async addNames(volume: string, names: DirsByName, replaces = false): Promise<void> {
     const { id = '', names: known } = this.get(volume) ?? {}
     const added = Object.keys(names).filter(name => known?.[name] !== names[name])
@@ -109,7 +112,7 @@ export class VolumeView {
     return node === undefined ? `the removed node ${id}` : `${node.name} (node ${id})`
   }
 
-  /** Call it regularly. */
+  /** Notes which nodes are connected, and since when the others are silent. Call it regularly. */
   watchPeers(): void {
     const { peers, clock, nodeId } = this.#cluster
     const reached = peers.states().filter(one => one.isConnected)
@@ -129,7 +132,7 @@ export class VolumeView {
     return !this.#silentSinceMs.has(id)
   }
 
-  /** 0 for a connected node, and for one that restarts until it is due back. */
+  /** For how long a node has been silent. 0 if connected, or restarting and not yet due back. */
   silentMs(id: number): number {
     const sinceMs = this.#silentSinceMs.get(id)
     return sinceMs === undefined ? 0 : Math.max(0, this.#cluster.clock.monotonicMs() - sinceMs)
@@ -140,7 +143,10 @@ export class VolumeView {
     return !this.mayBeBooting(id) && isLostFor('volumes', this.silentMs(id)) ? 'lost' : 'awaited'
   }
 
-  /** After an outage of the whole cluster, machines take very different times to boot. */
+  /**
+   * Whether a node that has not been seen yet may still be booting. After an outage of the whole
+   * cluster, machines take very different times to boot.
+   */
   mayBeBooting(id: number): boolean {
     const isUnseen = this.node(id) !== undefined && !this.#everConnected.has(id)
     return isUnseen && !isLostFor('volumesAfterBoot', this.silentMs(id))

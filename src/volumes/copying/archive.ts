@@ -56,7 +56,7 @@ export async function* packEntries(entries: AsyncIterable<TarEntry>): AsyncGener
   }
 }
 
-/** The library takes names as UTF-8, so the bytes of any other name go into an extra field. */
+/** The tar library takes names as UTF-8, so the bytes of other names go into a PAX field. */
 export function nameFields(
   name: Buffer,
   target?: Buffer,
@@ -74,7 +74,10 @@ export function nameFields(
   }
 }
 
-/** The ordinary fields of a header are too short for large ids, and take a mode of 0 as none. */
+/**
+ * PAX fields for the owner and mode. The ordinary fields of a header are too short for large ids,
+ * and treat a mode of 0 as missing.
+ */
 export function exactFields(uid: number, gid: number, mode: number): ExtraFields {
   return { uid: String(uid), gid: String(gid), 'FND.mode': String(mode) }
 }
@@ -146,7 +149,7 @@ export async function unpackInto(
     else if (type === 'link') await link(pathOf(target), path)
     if (links.length > linksMax) throw refusal(`one copy can have at most ${linksMax} links`)
   }
-  // Every directory exists by now, so nothing is created through a link.
+  // Links are created last, when every directory exists, so nothing is created through a link.
   for (const [target, path, header] of links) {
     await symlink(target, path)
     setOwner(path, header)

@@ -49,7 +49,7 @@ export class DatabasePlan {
     if (this.#admitPart(to, around) || !isDirectory(from)) return
     const names = this.#list(from)
     if (!isDirectory(to)) {
-      // The target may be a link, so nothing below it is looked at.
+      // The target may be a link, so nothing below it is examined.
       const owner = around.find(one => names.some(name => isPart(one, join(to, name))))
       if (owner !== undefined) this.extended.set(owner.path, owner.kind.name)
       return

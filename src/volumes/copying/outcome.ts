@@ -1,4 +1,4 @@
-/** What a copy has done to the data directories of database servers, and how that is said. Pure. */
+/** What a copy has done to the data directories of database servers, and its notices. Pure. */
 
 import { posix } from 'node:path'
 import * as is from '../../base/shape.ts'
@@ -10,7 +10,7 @@ const isChangedDatabase = is.object({
   /** The data directory, relative to the path that the copy was sent to. */
   path: is.text,
   server: is.text,
-  /** False if the directory has only got further files. */
+  /** False if files were only added to the directory. */
   isReplaced: is.boolean,
 })
 

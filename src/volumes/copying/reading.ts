@@ -19,13 +19,13 @@ import { entriesOfPath, exactFields, nameFields, packEntries } from './archive.t
 export interface Selection {
   /** The path as names below `files`. */
   readonly names: readonly string[]
-  /** Its name in the tar. */
+  /** The name that the path gets in the tar. */
   readonly topName: string
-  /** Whether the logs of a SQLite database follow it. */
+  /** Whether to include the log files of a SQLite database after the database itself. */
   readonly withLogs: boolean
 }
 
-/** The app stays stopped until this is disposed of. */
+/** A snapshot whose packs are read from the live files. The app is stopped until its disposal. */
 export interface UnwrittenSnapshot extends AsyncDisposable {
   readonly snapshot: StoredSnapshot
   readPack(hash: string): AsyncIterable<Uint8Array>
@@ -64,7 +64,8 @@ export async function tarOfDirectory(
 ): Promise<AsyncIterable<Uint8Array> | undefined> {
   const home = await service.homeOf(name)
   const files = join(service.dirs.dirOf(home.first), 'files')
-  // The first look spares the app a stop for a mistyped path. Only the second can be trusted.
+  // The first check avoids stopping the app for a mistyped path. Only the second, made while the
+  // app is stopped, can be trusted.
   if (!existsWithoutLinks(files, names)) return undefined
   await using held = new AsyncDisposableStack()
   held.use(await home.stopForReading())
@@ -82,7 +83,10 @@ export async function tarOfDirectory(
   return endWhenStalled(service.deps.cluster.clock, tar)
 }
 
-/** On the home. A backup lists its hashes first, so the files are read now and again later. */
+/**
+ * Runs on the home. A backup lists the hashes of its packs before their content, so the files are
+ * read twice: now, and again in `readPack`.
+ */
 export async function takeUnwrittenSnapshot(
   service: NodeVolumes,
   name: string,
@@ -145,12 +149,15 @@ export async function* entriesOfExcerpt(
   }
 }
 
-/** Streams count their buffers in chunks, and hash each one on the event loop. */
+/**
+ * Splits data into small chunks, because streams count their buffers in chunks, and hash each chunk
+ * on the event loop.
+ */
 function* slicesOf(data: Uint8Array): Generator<Uint8Array> {
   for (let at = 0; at < data.length; at += sliceBytes) yield data.subarray(at, at + sliceBytes)
 }
 
-/** Only the last name may be a link, which is sent as one. */
+/** Whether the path exists with no link on the way. Only the last name may itself be a link. */
 function existsWithoutLinks(files: string, names: readonly string[]): boolean {
   return names.every((_, index) => {
     const stats = lstatSync(join(files, ...names.slice(0, index + 1)), { throwIfNoEntry: false })

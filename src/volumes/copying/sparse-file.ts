@@ -39,7 +39,10 @@ export async function writeSparseFile(
   await file.truncate(size)
 }
 
-/** `offset` is the chunk's place in the file, whose blocks the ranges follow. */
+/**
+ * The ranges of a chunk that are not all zeros. `offset` is the chunk's position in the file, to
+ * whose blocks the ranges are aligned.
+ */
 function rangesWithData(chunk: Buffer, offset: number): [start: number, end: number][] {
   const ranges: [start: number, end: number][] = []
   for (let start = 0; start < chunk.length; ) {

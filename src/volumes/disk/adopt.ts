@@ -30,7 +30,7 @@ export function copyHeldDir(source: HeldDir, target: string, skipped: readonly s
     if (from.stats.isFile()) copyContent(from, to, chunk)
     else if (from.stats.isDirectory()) {
       mkdirSync(to)
-      // This makes the directory readable, if the app has taken that right from itself.
+      // `open` makes the directory readable, if the app has removed its own read permission.
       from.open()
       for (const name of readdirSync(from.pathOf('.'), 'latin1')) {
         const childPath = `${path}/${name}`
@@ -41,7 +41,7 @@ export function copyHeldDir(source: HeldDir, target: string, skipped: readonly s
         else copy(child, childPath)
       }
     } else return
-    // A container finds its files by their owners. A process is given them at the mount.
+    // A container needs its files to keep their owners. A process gets ownership at the mount.
     if (isRoot) lchownSync(to, from.stats.uid, from.stats.gid)
     chmodSync(to, from.stats.mode & 0o777)
     utimesSync(to, from.stats.atime, from.stats.mtime)

@@ -32,14 +32,17 @@ export function makeSubvolume(path: string): void {
   mkdirSync(path, { recursive: true })
 }
 
-/** Returns the reason if it fails. */
+/** Creates a Btrfs snapshot of `source` at `target`. Returns the reason if that fails. */
 export function snapshotSubvolume(source: string, target: string): string | undefined {
   using handle = new Handle(source)
   const result = control(BTRFS_IOC_SNAP_CREATE, target, handle.open())
   return result < 0 ? new SyscallError('Btrfs refused a snapshot', result).message : undefined
 }
 
-/** Deleting one as a whole needs CAP_SYS_ADMIN, or the mount option `user_subvol_rm_allowed`. */
+/**
+ * Deletes a subvolume, file by file if necessary: deleting it as a whole needs CAP_SYS_ADMIN, or
+ * the mount option `user_subvol_rm_allowed`.
+ */
 export function removeSubvolume(path: string): void {
   if (!isSubvolume(path) || control(BTRFS_IOC_SNAP_DESTROY, path) < 0) removeTree(path)
 }
@@ -52,7 +55,10 @@ export function findObstacle(dir: string): string | undefined {
   return spareBytes < reserveBytes / 2 ? 'its disk is almost full' : findForeignDirectory(dir)
 }
 
-/** Searches a subvolume or its snapshot for what that snapshot lacks, or fnd could not delete. */
+/**
+ * Searches a subvolume or its snapshot for a directory that a snapshot omits, or that fnd could not
+ * delete from one. Returns the reason if there is one.
+ */
 export function findForeignDirectory(dir: string): string | undefined {
   const { dev, uid } = lstatSync(dir)
   let found: string | undefined

@@ -22,7 +22,10 @@ export interface CaptureRequest {
   /** Holds `files` and their catalog. */
   readonly dir: string
   readonly packsDir: string
-  /** New packs are renamed from here, so a `dir` that is a subvolume cannot hold them itself. */
+  /**
+   * Where new packs are written. They are renamed into `packsDir`, so this cannot be inside a `dir`
+   * that is a subvolume.
+   */
   readonly draftsDir?: string | undefined
   readonly damaged: readonly string[]
   readonly limitBytes: number
@@ -30,7 +33,7 @@ export interface CaptureRequest {
   readonly compacts: boolean
   /** The spare disk space to leave. */
   readonly marginBytes?: number
-  /** The number of files from which they are watched. Without it, they never are. */
+  /** Volumes with at least this many files are watched for changes. If undefined, none is. */
   readonly watchedFilesMin?: number
 }
 
@@ -54,7 +57,7 @@ export class Capture implements Disposable {
   readonly #catalog: Catalog
   readonly #writer: PackWriter
   #retired: ReadonlySet<number> = new Set()
-  /** As of the last scan of all files. */
+  /** The sizes of the volume's paths, as of the last scan of all files. */
   #sizes: Captured['sizes'] = {}
   #watch: ChangeWatch | undefined
   #scanOfCopy: Scan | undefined
@@ -87,7 +90,7 @@ export class Capture implements Disposable {
     return this.#scanChanges() ? undefined : this.#watch?.failure
   }
 
-  /** Call it before the copy is made, so that the next scan finds every change after the copy. */
+  /** Must be called before the Btrfs snapshot, so that the next scan finds every later change. */
   expectCopy(): void {
     this.#retirePacks()
     this.#scanOfCopy = this.#newScan({ isOfCopy: true })
@@ -135,7 +138,7 @@ export class Capture implements Disposable {
     return this.#catalog.value(sql, watchedFilesMin) === watchedFilesMin
   }
 
-  /** Returns false if the changes were not known, so that it has scanned all files. */
+  /** Returns false if the changes were not known, so that all files had to be scanned. */
   #scanChanges(): boolean {
     const watch = this.#watch
     const changes = watch?.take()
@@ -246,7 +249,7 @@ function storePage(catalog: Catalog, writer: PackSink, number: number): PackRang
   return location
 }
 
-/** Protects a pack from collection for a while. False if it is gone. */
+/** Touches a pack, which protects it from collection for a while. False if the pack is gone. */
 function renew(path: string): boolean {
   if (!existsSync(path)) return false
   utimesSync(path, new Date(), new Date())

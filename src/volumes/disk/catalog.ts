@@ -29,7 +29,7 @@ INSERT INTO scan SELECT abs(random() >> 12), '', 0, 0 WHERE NOT EXISTS (SELECT 1
 
 export interface FilePart {
   readonly extents: string
-  /** One for each chunk. */
+  /** The hash of each chunk. */
   readonly hashes: BigUint64Array
 }
 
@@ -104,11 +104,11 @@ export class Catalog implements Disposable {
       this.run('INSERT INTO packs VALUES (?1, ?2, ?3, ?3)', id, hash, bytes)
   }
 
-  /** Files that have changed since the last full scan began have at least this time. */
+  /** The start of the last full scan. Files that have changed since have at least this time. */
   lastScanMs(): number {
     const sql = 'SELECT wall_ms, uptime_ms FROM scan WHERE boot = ?'
     const [last] = this.rows<[number, number]>(sql, bootId())
-    // A power cut can undo writes and leave the times of their files.
+    // After a reboot, read everything: a power cut can undo writes but keep the files' times.
     if (last === undefined) return 0
     // The clock may have been set back.
     const passedMs = uptimeMs() - last[1]

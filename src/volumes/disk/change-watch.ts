@@ -1,8 +1,8 @@
 /**
  * Collects what may have changed in a directory during one snapshot, with fanotify(7).
  *
- * Its events name inodes, so it does not matter through which link, mount or descriptor a file is
- * changed. Writes through a mapping and asynchronous writes cause no event, but they need a file
+ * The events name inodes, so it does not matter through which link, mount or descriptor a file is
+ * changed. Writes through a memory map and asynchronous writes cause no event, but they need a file
  * that is open for writing. Such a file was open when it was last observed, or has been opened
  * since, which is an event. docs/decisions/0030-volumes.md has the reasons for this design.
  */
@@ -40,15 +40,15 @@ const { EAGAIN, ENOENT } = constants.errno
 
 /** Inodes are the low 32 bits of their numbers, as in the catalog. */
 export interface Changes {
-  /** These may have other content or attributes. */
+  /** The inodes whose content or attributes may have changed. */
   readonly inodes: Set<number>
   /** The names that were added, removed or replaced, by the inode of their directory. */
   readonly names: Map<number, Set<string>>
 }
 
 /**
- * Where the inode number is in a file handle. On other file systems that is unknown, or files can
- * change without this kernel's knowledge.
+ * The offset of the inode number in a file handle, by file system. On other file systems the offset
+ * is unknown, or files can change without this kernel's knowledge.
  */
 const inodeOffsets: ReadonlyMap<number, number> = new Map([
   [EXT4_SUPER_MAGIC, 0],
@@ -76,7 +76,7 @@ export class ChangeWatch implements Disposable {
   readonly #inodeOffset: number
   #device: number | undefined
   #fd = -1
-  /** One mark covers the whole file system. Without CAP_SYS_ADMIN, each inode needs its own. */
+  /** Normally one mark covers the file system. Without CAP_SYS_ADMIN, each inode needs its own. */
   #marksEachInode = false
   #isProven = false
   #changes: Changes = { inodes: new Set(), names: new Map() }
@@ -124,7 +124,7 @@ export class ChangeWatch implements Disposable {
     return this.failure === undefined ? changes : undefined
   }
 
-  /** Closing takes some milliseconds, so a failure during the pause leaves it until now. */
+  /** Closing takes some milliseconds, so a watch that fails in the pause is only closed here. */
   [Symbol.dispose](): void {
     this.#fail('the watch is closed')
     if (this.#fd >= 0) closeSync(this.#fd)
@@ -140,7 +140,7 @@ export class ChangeWatch implements Disposable {
     const wide = FAN_MARK_ADD | FAN_MARK_FILESYSTEM
     this.#marksEachInode = fileSyscall('fanotify_mark', this.#fd, wide, allEvents, dirFd) < 0
     if (this.#marksEachInode) this.#mark(dirFd, ptr(dot))
-    // This shows that events arrive, and that their handles are understood.
+    // Self-test: opening the directory must cause an event whose file handle can be decoded.
     top.open()
     this.#isProven = this.take()?.inodes.has(top.inode) === true
     if (!this.#isProven) this.#fail('its file system did not report that a directory was opened')
@@ -156,7 +156,7 @@ export class ChangeWatch implements Disposable {
   #noteEvent(start: number): void {
     const mask = buffer.readUInt32LE(start + event.maskAt)
     if (mask & FAN_Q_OVERFLOW) return this.#fail("the kernel's queue of changes overflowed")
-    // Nobody writes to an open directory, and fnd maps no file of a volume.
+    // Opens cannot lead to writes if they are of a directory, or by fnd, which maps no volume file.
     if (mask === (FAN_OPEN | FAN_ONDIR) && this.#isProven) return
     if (mask === FAN_OPEN && buffer.readInt32LE(start + event.pidAt) === process.pid) return
     const end = start + buffer.readUInt32LE(start)

@@ -1,4 +1,4 @@
-/** Turns the inodes that a watch reports into the paths that a scan must visit. */
+/** Converts the inodes that a watch reports into the paths that a scan must visit. */
 import type { Catalog } from './catalog.ts'
 import type { Changes } from './change-watch.ts'
 
@@ -6,8 +6,8 @@ import type { Changes } from './change-watch.ts'
 export type Selection = Map<string, Selection | 'all'>
 
 /**
- * An inode that the catalog lacks is outside the volume, or has got its name there by a change that
- * is reported too.
+ * Inodes that the catalog lacks are skipped: such an inode is outside the volume, or got its name
+ * there by a change that is reported too.
  */
 export function selectPaths(catalog: Catalog, topInode: number, changes: Changes): Selection {
   const selection: Selection = new Map()

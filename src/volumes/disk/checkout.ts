@@ -37,16 +37,16 @@ import { inodeOf, isRoot } from './walk.ts'
 
 export interface CheckoutRequest {
   readonly dir: string
-  /** Has intact copies of the snapshot's packs. */
+  /** A directory with intact copies of the snapshot's packs. */
   readonly packsDir: string
   readonly root: string
-  /** These packs are deleted as soon as their chunks have been written. For a new directory. */
+  /** Packs to delete as soon as their chunks have been written. Only for a new directory. */
   readonly consumes?: readonly string[]
   /** False for a copy that need not survive a power cut. */
   readonly isDurable: boolean
 }
 
-/** Gigabytes of unwritten data would delay the log's flushes. */
+/** Bounds the unflushed data, because gigabytes of it would delay the Raft log's flushes. */
 const unflushedBytesMax = 32 * 2 ** 20
 
 export function checkOut(request: CheckoutRequest): void {
@@ -235,7 +235,7 @@ function setAttributes(path: Buffer, { type, mode, uid, gid, modifiedMs }: Attri
   // A user namespace may lack the ids of another node. The files get their owner at the mount.
   if (isRoot) ignoreCodes(['EINVAL'], () => lchownSync(path, uid, gid))
   if (type !== 'link') chmodSync(path, mode)
-  // The middle of the millisecond survives rounding.
+  // Use the middle of the millisecond, so that rounding cannot change the millisecond.
   const seconds = (modifiedMs + 0.5) / 1000
   lutimesSync(path, seconds, seconds)
 }

@@ -6,7 +6,7 @@ import { removeTree } from '../../exec/files/remove-tree.ts'
 import { Handle, Walk } from './walk.ts'
 
 export interface SizedFile {
-  /** As the app sees it. */
+  /** The path as the app sees it. */
   readonly path: string
   readonly bytes: number
 }

@@ -8,7 +8,7 @@ import { PackReader } from './pack-reader.ts'
 export interface ExcerptSource {
   /** A scratch directory for the index. */
   readonly dir: string
-  /** Has intact copies of the snapshot's packs. */
+  /** A directory with intact copies of the snapshot's packs. */
   readonly packsDir: string
   readonly root: string
 }
@@ -16,13 +16,13 @@ export interface ExcerptSource {
 export interface ExcerptEntry {
   readonly path: string
   readonly attributes: Attributes
-  /** The first part of a file, which for most files is all. */
+  /** The first part (8 MiB) of a file, which for most files is the whole content. */
   readonly firstPart: Uint8Array
 }
 
 const batchEntriesMax = 1000
 
-/** Indexes what is at or below a path, and the `logs` of a database. False if it is absent. */
+/** Indexes what is at or below `top`, and the `logs` of a database. False if `top` is absent. */
 export function indexExcerpt(
   { dir, packsDir, root }: ExcerptSource,
   top: string,

@@ -1,6 +1,6 @@
 /**
  * The stored form of a snapshot. Its root lists packs and the pages of the index. A page lists the
- * entries and parts whose paths hash to it. A part says where the chunks of 8 MiB of a file are.
+ * entries and parts whose paths hash to it. A part covers 8 MiB of a file, and locates its chunks.
  */
 
 export const chunkBytes = 8192

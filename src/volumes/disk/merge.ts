@@ -17,7 +17,7 @@ import { findLogSuffixes, isDatabase, sqliteLogSuffixes } from '../../base/files
 import { DatabasePlan } from '../copying/database-plan.ts'
 import type { ChangedDatabase } from '../copying/outcome.ts'
 
-/** SQLite would apply these files of the old database to the new one. */
+/** Deleted when a database is replaced, or SQLite would apply the old journals to the new file. */
 const journalSuffixes = [...sqliteLogSuffixes, '-shm']
 
 export interface MergeOptions {
@@ -25,7 +25,10 @@ export interface MergeOptions {
   readonly keepsOwners?: boolean
   /** A file gets the owner and mode of the one that it replaces, as with `cp`. */
   readonly keepsReplacedOwners?: boolean
-  /** Replaces a database's directory in a volume. No snapshot has local files, so those stay. */
+  /**
+   * Replaces a database's directory. Set only for a volume: no snapshot has local files, so those
+   * are never deleted.
+   */
   readonly replaceDirectory?: (from: Buffer, to: Buffer) => void
 }
 
@@ -80,7 +83,7 @@ export function mergeInto(
   return { logs: logs.map(suffix => target + suffix), databases }
 }
 
-/** Finds what would stop a copy halfway. */
+/** Throws `FndError` for anything that would stop the copy halfway. */
 function checkMove(from: Buffer, to: Buffer, plan: DatabasePlan): void {
   if (kindOf(to) !== 'directory') return
   if (kindOf(from) !== 'directory') throw refusal(`${basename(String(to))} is a directory`)
@@ -102,7 +105,7 @@ function copyOwner(model: string | Buffer, path: string | Buffer): void {
 
 function move(from: Buffer, to: Buffer, plan: DatabasePlan, options: MergeOptions): void {
   if (options.replaceDirectory && plan.replaced.has(latin1Of(to))) {
-    // PostgreSQL checks the owner and mode of its directory. Only root can give one away.
+    // PostgreSQL checks the owner and mode of its directory. Only root can change the owner.
     const mayCopyOwner = [0, lstatSync(to).uid].includes(process.geteuid?.() ?? 0)
     if (!options.keepsOwners && mayCopyOwner) copyOwner(to, from)
     options.replaceDirectory(from, to)

@@ -33,16 +33,16 @@ export interface ChunkOrigin {
 }
 
 export interface PackSink {
-  /** The total of all that has been appended. */
+  /** The total size of all appended chunks. */
   readonly bytes: number
   append(data: Uint8Array, origin?: ChunkOrigin): PackRange
-  /** Ends the packs so far, and returns them. */
+  /** Finishes the packs written so far, and returns them. */
   publish(store: string): PackRow[]
 }
 
 export class PackWriter implements PackSink, Disposable {
   bytes = 0
-  /** Whether to flush each full pack. Gigabytes of unwritten data would delay the log's flushes. */
+  /** Whether to flush each full pack. Gigabytes of dirty data would delay Raft log flushes. */
   flushesEarly = true
   readonly #drafts: string
   readonly #ids: number[] = []

@@ -8,7 +8,7 @@ import type { Catalog } from './catalog.ts'
 import { decodeExtents, extentsOf } from './format.ts'
 import type { PackWriter } from './pack-writer.ts'
 
-/** Less than a sixteenth of a full pack is not worth writing the rest again. */
+/** A pack is rewritten only if at least this much is obsolete: a sixteenth of a full pack. */
 const obsoleteBytesMin = 2 * 2 ** 20
 
 type Use = [pack: number, path: string, part: number, bytes: number]

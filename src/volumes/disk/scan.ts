@@ -40,7 +40,7 @@ export interface ScanOptions {
   readonly writer: PackSink
   /** The packs whose chunks must be copied again. */
   readonly retired: ReadonlySet<number>
-  /** Holes and hard links can make a small directory endless to read. */
+  /** Bounds the bytes read: holes and hard links can make a small directory take endlessly long. */
   readonly readBytesMax: number
   /** Packs the files in about the order of a checkout, which then needs few packs at a time. */
   readonly sorts?: boolean
@@ -55,7 +55,7 @@ export class Scan {
   readonly #catalog: Catalog
   readonly #walk = new Walk()
   readonly #sinceMs: number
-  /** These are forgotten last, so that a renamed file finds its chunks. */
+  /** Paths that have vanished. They are forgotten last, so that a renamed file finds its chunks. */
   readonly #gone: string[] = []
   #readBytes = 0
 
@@ -132,7 +132,7 @@ export class Scan {
     if (attributes.type === 'directory') this.#visitDirectory(handle, path, below, isStale)
     if (attributes.type === 'file') {
       const fd = handle.open()
-      // A write may have ended between the two looks at the file.
+      // A writer may have finished between the `stat` and this check, so compare the size too.
       mustRead = writersOf(fd) !== 'none' || fstatSync(fd).size !== handle.stats.size
       const sql = 'SELECT path FROM entries WHERE inode = ? LIMIT 1'
       const formerPath = old === undefined ? this.#catalog.value<string>(sql, inode) : undefined
@@ -159,7 +159,7 @@ export class Scan {
           this.#markChanged(path, number)
         }
       }
-      // A copy has pages of its own, which would displace those that the app needs.
+      // A Btrfs snapshot has its own pages in the page cache, which would displace the app's.
       if (this.#options.isOfCopy) dropFromCache(fd, start + partBytes)
       offset = nextDataOffset(fd, start + partBytes)
     }
@@ -206,7 +206,7 @@ export class Scan {
     this.#catalog.run('DELETE FROM pages WHERE page = ?', pageNumberOf(path, part))
   }
 
-  /** Includes everything below the path. `0` is the character after the slash. */
+  /** Removes a path and everything below it from the catalog. `0` is the character after `/`. */
   #forget(path: string): void {
     for (const table of ['entries', 'parts']) {
       const rows = `FROM ${table} WHERE path = ?1 OR (path > ?1 || '/' AND path < ?1 || '0')`

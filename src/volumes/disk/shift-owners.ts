@@ -27,7 +27,7 @@ export function shiftOwners(files: string, from: readonly IdOffsets[], to: IdOff
     const [uid, gid] = [shift(stats.uid, 'uid'), shift(stats.gid, 'gid')]
     if (uid === stats.uid && gid === stats.gid) return
     lchownSync(path, uid, gid)
-    // A change of the owner clears these bits.
+    // Changing the owner clears the setuid and setgid bits, so restore them.
     if (stats.isFile() && (stats.mode & setIdBits) !== 0) chmodSync(path, stats.mode & 0o7777)
   })
 }

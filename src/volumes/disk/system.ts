@@ -29,13 +29,13 @@ const { O_NOFOLLOW } = fileConstants
 
 /** An entry of a directory. It is valid only during the call that receives it. */
 export interface Listed {
-  /** Its bytes as Latin-1, because a name need not be UTF-8. */
+  /** The name's bytes as Latin-1, because a name need not be UTF-8. */
   name(): string
   isDirectory: boolean
-  /** The low 32 bits. */
+  /** The low 32 bits of the inode number. */
   inode: number
   diskBytes: number
-  /** The latest time that its `ctime` can stand for. */
+  /** The latest time that the entry's `ctime` can stand for, given its limited resolution. */
   changedMs: number
 }
 
@@ -122,7 +122,7 @@ export function probeEntry(dirFd: number, nameAt: number): Probe | undefined {
 function reopenForWriters(pathFd: number): Writers {
   fdPath.write(`/proc/self/fd/${pathFd}\0`, 'latin1')
   const fd = fileSyscall('openat', AT_FDCWD, fdPath, O_NONBLOCK | O_CLOEXEC)
-  // The app may have taken the right to read from itself, or hold a lease of its own.
+  // Assume a writer: the app may have removed its own read permission, or hold a lease itself.
   if (fd < 0) return 'some'
   const writers = writersOf(fd)
   fileSyscall('close', fd)
@@ -147,7 +147,7 @@ export function dropFromCache(fd: number, bytes: number): void {
 
 /** The kernel refuses a read lease while a file has writers, and to all but its owner and root. */
 export function writersOf(fd: number): Writers {
-  // A writer that comes during the lease would otherwise end fnd with SIGIO.
+  // A writer that opens the file during the lease would otherwise kill fnd with SIGIO.
   if (fileSyscall('fcntl', fd, F_SETSIG, constants.signals.SIGURG) < 0) return 'unknown'
   const result = fileSyscall('fcntl', fd, F_SETLEASE, F_RDLCK)
   if (result < 0) return result === -EAGAIN ? 'some' : 'unknown'

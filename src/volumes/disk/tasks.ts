@@ -1,4 +1,4 @@
-/** The work on volumes that a thread does. It takes one snapshot at a time. */
+/** The tasks that a volume thread runs. A thread takes one snapshot at a time. */
 
 import { assert, FndError } from '../../base/errors.ts'
 import { removeTree } from '../../exec/files/remove-tree.ts'
@@ -89,11 +89,11 @@ export interface VolumeTask {
   readonly args: readonly unknown[]
 }
 
-/** An error loses its class between threads. */
+/** Errors are sent as plain data, because an error loses its class between threads. */
 export interface VolumeTaskResult {
   readonly value?: unknown
   readonly failure?: Pick<FndError, 'code' | 'detail'>
-  /** Stands for a `NoRoomError`. */
+  /** Set if the task threw a `NoRoomError`. */
   readonly wantedBytes?: number
 }
 

@@ -14,7 +14,7 @@ interface FileRange extends ChunkOrigin {
   bytes: number
 }
 
-/** The index is in no file, so a recipe holds it in Base64. */
+/** A range of a file, or literal bytes in Base64 for the index, which is in no file. */
 type Ingredient = FileRange | string
 
 export class RecipeWriter implements PackSink {
@@ -58,7 +58,7 @@ export class RecipeWriter implements PackSink {
   }
 }
 
-/** The caller compares the result with its hash. */
+/** Builds a pack from its recipe. The caller must check the result against the pack's hash. */
 export function readUnwrittenPack(files: string, recipePath: string, bytes: number): Uint8Array {
   const recipe: Ingredient[] = JSON.parse(readFileSync(recipePath, 'utf8'))
   const pack = Buffer.alloc(bytes)
@@ -79,7 +79,7 @@ function readRange(files: string, { path, offset }: FileRange, into: Uint8Array)
   let handle: Handle | undefined = handles.use(new Handle(files))
   for (const name of path.split('/').slice(1)) {
     if (!handle?.stats.isDirectory()) throw changedError(path)
-    // Without root, this lends the right to enter the directory.
+    // Without root, `open` temporarily grants the permission to enter the directory.
     handle.open()
     handle = handles.use(handle.child(name))
   }

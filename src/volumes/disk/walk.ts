@@ -20,12 +20,12 @@ const entriesMax = 1_000_000
 const depthMax = 200
 /** Leaves room for the data directory within PATH_MAX. */
 const pathBytesMax = 3500
-/** Empty files take inodes, and space in the index. */
+/** Each entry counts as at least this size, because empty files take inodes and index space. */
 const entryBytesMin = 4096
 
 export const isRoot = process.geteuid?.() === 0
 
-/** As in `Listed`. */
+/** The low 32 bits of the inode number, as in `Listed`. */
 export function inodeOf({ ino }: { readonly ino: bigint }): number {
   return Number(BigInt.asUintN(32, ino))
 }
@@ -39,7 +39,7 @@ export function readFully(fd: number, into: Uint8Array, offset: number): number 
   return length
 }
 
-/** Holds on to an inode without opening it, which a device or a pipe would notice. */
+/** Refers to an inode with O_PATH, because really opening a device or a pipe has side effects. */
 export class Handle implements Disposable {
   readonly stats: Stats
   readonly inode: number
@@ -58,7 +58,7 @@ export class Handle implements Disposable {
     return Buffer.from(`${this.#path}/${name}`, 'latin1')
   }
 
-  /** Undefined if it has been removed. */
+  /** Undefined if the entry has been removed. */
   child(name: string): Handle | undefined {
     try {
       return new Handle(this.pathOf(name))
@@ -67,7 +67,7 @@ export class Handle implements Disposable {
     }
   }
 
-  /** Opens a file or directory for reading, even if the app has taken that right from itself. */
+  /** Opens a file or directory for reading, even if the app has removed its read permission. */
   open(): number {
     const mode = this.stats.mode & 0o7777
     const needed = this.stats.isDirectory() ? 0o500 : 0o400
@@ -183,7 +183,7 @@ export function lastChangeMs(files: string): number {
   return lastMs
 }
 
-/** The top comes last, so its owner shows that the work is complete. */
+/** The top directory is changed last, so its owner shows whether the work is complete. */
 export function changeOwner(path: string, uid: number, gid = uid): void {
   using top = new Handle(path)
   new Walk().descend(top, '/', (dir, entry) => lchownSync(dir.pathOf(entry.name()), uid, gid))

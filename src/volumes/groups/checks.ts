@@ -1,4 +1,4 @@
-/** What an operator may do with the volume of a member. A refusal is an `FndError`. */
+/** Checks an operator's request for the volume of a replica group's member. Throws `FndError`. */
 
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
@@ -6,7 +6,7 @@ import { irreplaceableOn } from '../../rollout/groups/decide.ts'
 import type { NodeVolumes } from '../node-volumes.ts'
 import { replaceHint } from './warnings.ts'
 
-/** The leader would undo such a move. */
+/** Refuses a move beside another member if a better node exists, as the leader would undo it. */
 export async function checkStaysApart(
   { placement, view }: NodeVolumes,
   name: string,
@@ -24,7 +24,10 @@ export async function checkStaysApart(
   )
 }
 
-/** `problem` says why the home cannot hand the volume over. */
+/**
+ * Refuses to continue a member from its snapshot while another member has the data. `problem` says
+ * why the home cannot hand the volume over.
+ */
 export async function checkMayUseSnapshot(
   service: NodeVolumes,
   name: string,

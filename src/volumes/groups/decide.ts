@@ -4,11 +4,11 @@ import type { Volume } from '../../model/volume.ts'
 
 export interface PlacementFacts {
   readonly isHomeActive: boolean
-  /** How many other members are on its home. */
+  /** How many other members are on the volume's home. */
   readonly besideCount: number
-  /** The same for the best other node; undefined if none can take the volume. */
+  /** How many members are on the best other node. Undefined if no node can take the volume. */
   readonly targetCount: number | undefined
-  /** The time since a move of it was last tried. */
+  /** The time since a move of the volume was last tried. */
   readonly triedAgoMs: number
 }
 
@@ -16,7 +16,7 @@ export interface PlacementFacts {
 export type MemberStep = 'leave' | 'spread' | 'park' | 'unpark'
 
 const leaveRetryMs = 5000
-/** Nobody waits for such a move, and each try may copy the whole volume. */
+/** Longer, because nobody waits for a `spread` move, and each try may copy the whole volume. */
 const spreadRetryMs = 300_000
 
 export function memberStep(

@@ -57,7 +57,7 @@ export class GroupPlacement implements VolumeGroups {
     return this.#deps.groups.waitForOthers(name, stopping)
   }
 
-  /** The nodes that could have the volume, the best first. Its home may be one of them. */
+  /** The nodes that could have the volume, the best first. The current home may be among them. */
   async nodesFor(name: string): Promise<number[]> {
     return this.#view().candidates(await this.#users.fittingNodes(name), this.apartFrom(name))
   }

@@ -11,7 +11,7 @@ export function replaceHint(name: string): string {
   return `repair its node, or give the member an empty volume: fnd volumes replace ${shellWord(name)}`
 }
 
-/** The warnings are expected, because a group must be able to run on a single machine. */
+/** The warnings are marked `expected`, because a group must be able to run on a single machine. */
 export function sharingWarnings(view: VolumeView, routes: Iterable<FnRoute>): Warning[] {
   const members = [...routes].flatMap(route => {
     const group = replicaGroupOf(route.fn.annotations)

@@ -1,8 +1,8 @@
 import { Serial } from '../../base/serial.ts'
 
 /**
- * A lock that one task holds alone, or that several share. A sharer joins those that hold the lock
- * even if an exclusive task is waiting, because the holders may be waiting for that sharer.
+ * A lock that is held exclusively by one task, or shared by several. A sharing task joins the
+ * current holders even if an exclusive task is waiting, because they may be waiting for it.
  */
 export class SharedLock {
   readonly #queue = new Serial()

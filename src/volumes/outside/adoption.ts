@@ -37,7 +37,7 @@ export interface AdoptionDeps extends OutsideWritersDeps {
   readonly cluster: ClusterParts
   readonly log: Logger
   readonly reconciler: VolumeReconciler
-  /** Whether it runs as a user that fnd does not know, and so cannot give the files to. */
+  /** Whether the function runs as a user that fnd does not know, and so cannot make the owner. */
   readonly hasOwnUser: (spec: FnSpec) => boolean
 }
 
@@ -45,7 +45,7 @@ export interface AdoptionDeps extends OutsideWritersDeps {
 const collectMethod = new PeerMethod('volume.collect-files', {
   request: inHead(is.object({ fnId: is.text, paths: is.array(is.text) })),
   response: nothing(),
-  // Requests wait meanwhile.
+  // Limits how long requests to the function wait for the other nodes.
   timeoutMs: 20_000,
 })
 
@@ -56,7 +56,7 @@ export class Adoption implements Disposable {
   readonly #deps: AdoptionDeps
   readonly #writers: OutsideWriters
   readonly #rescued: RescuedFiles
-  /** A volume may move to or from this node at any time, and no set must be taken twice. */
+  /** A lock, so that no set is taken twice: a volume may move to or from this node at any time. */
   readonly #turns = new Serial()
   readonly #delivering = new SingleFlight(() => this.#deliverAll())
   /** Why the last delivery failed, by the name of the volume. */
@@ -85,7 +85,10 @@ export class Adoption implements Disposable {
     this.#writers.update()
   }
 
-  /** Lets their calls finish first. Call it without the gate's lock, for which they may wait. */
+  /**
+   * Stops the outside writers on all nodes, after their calls finish. Do not hold the gate's lock,
+   * because those calls may be waiting for it.
+   */
   async stopWriters({ fnId, volume }: FnSpec): Promise<void> {
     const { name = '', paths = [] } = volume ?? {}
     const isFirstMount = this.#pathsBeingAdded(name).some(path => paths.includes(path))
@@ -95,7 +98,7 @@ export class Adoption implements Disposable {
     ])
   }
 
-  /** Call it with the gate's lock, or with the gate closed. */
+  /** Moves the files written at `path` into the volume. Needs the gate's lock, or a closed gate. */
   async adopt(name: string, path: string): Promise<void> {
     const { routes, reconciler, exec } = this.#deps
     const volume = reconciler.homes.get(name)?.volume
@@ -199,7 +202,7 @@ export class Adoption implements Disposable {
     this.#cancelRetry = cluster.clock.after(delayMs, this.#deliverSoon)
   }
 
-  /** The files of exited writers would otherwise be lost with a restart of fnd. */
+  /** Saves the files of exited writers to disk, where they survive a restart of fnd. */
   async #saveWrittenFiles(volume: Volume): Promise<void> {
     const fnId = this.#deps.routes.get(volume.name)?.fn.id ?? ''
     for (const path of this.#pathsOf(volume.name)) {
@@ -224,7 +227,7 @@ export class Adoption implements Disposable {
     })
   }
 
-  /** This restarts the app, as any copy into a volume does. */
+  /** Adopts the sets that missed the first mount. Restarts the app, like any copy into a volume. */
   async #adoptLateSets(volume: Volume): Promise<void> {
     const { name } = volume
     const home = this.#deps.reconciler.homes.get(name)

@@ -37,7 +37,7 @@ export function databaseWarnings(driver: ExecParts['driver']): Warning[] {
     message: describe(name, path),
     subject: name,
     hint: `to keep it, ${advice}`,
-    // The database may be a throwaway index, and the cluster itself is well.
+    // The database may be a throwaway index, and the cluster itself is healthy.
     expected: true,
   }))
 }

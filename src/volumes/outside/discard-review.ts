@@ -36,8 +36,8 @@ export class DiscardReview {
   }
 
   /**
-   * Returns the notices for the author of the request. If that author `asksFirst`, it rejects with
-   * `FndError` instead of letting a database be discarded.
+   * Returns the notices for the author of the request. With `asksFirst`, rejects with `FndError`
+   * instead of letting a database be discarded.
    */
   async review(ended: readonly Ending[] | EndedProcesses, asksFirst: boolean): Promise<Notice[]> {
     const findings = await this.#find(ended)

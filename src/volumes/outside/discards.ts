@@ -34,7 +34,7 @@ export const writtenMethod = new PeerMethod('service.written', {
   timeoutMs,
 })
 
-/** Nodes of earlier releases have only this one, which returns a path for each function id. */
+/** The only search method of earlier releases. Returns a path for each function id. */
 const dataFilesMethod = new PeerMethod('service.data-files', {
   request: inBody(is.array(is.text)),
   response: inBody(is.record(is.text)),
@@ -73,7 +73,7 @@ export function shareDataFiles(cluster: ClusterParts, records: ServiceRecords): 
   }
 }
 
-/** Searches each function apart, so that a slow search does not hide the results of the others. */
+/** Searches each function separately, so that a slow search does not hide the other results. */
 export async function searchInTime(
   clock: ClusterParts['clock'],
   searches: readonly Search[],

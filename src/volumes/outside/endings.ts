@@ -40,7 +40,7 @@ function reducedTypes(before: Fn, after: Fn): string[] {
   return is.kept < was.kept || is.max < was.max ? ['web', ...workers] : workers
 }
 
-/** An instance that is no longer kept ends as soon as it is idle. */
+/** `kept` counts the always-on instances. Any other instance ends as soon as it is idle. */
 function instanceBoundsOf(fn: Fn): { kept: number; max: number } {
   const { instancesMin = 0, instancesMax = Infinity } = fnSettings(fn.annotations)
   return { kept: Math.max(instancesMin, Number(isKeptWarm(fn))), max: instancesMax }

@@ -20,7 +20,7 @@ const isOutsideFiles = is.object({
   path: is.text,
   bytes: is.count,
   changedMs: is.count,
-  /** It is a container into which fnd cannot look, so it may have written anything. */
+  /** The writer is a container whose files fnd cannot read, so it may have written anything. */
   isUnreadable: is.optional(is.boolean),
 })
 

@@ -1,4 +1,4 @@
-/** Lists the sets of `RescuedFiles` on disk. Backups and recoveries need this without the rest. */
+/** Lists the sets of `RescuedFiles` on disk, for backups and recoveries, which need only that. */
 
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'

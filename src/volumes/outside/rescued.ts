@@ -1,7 +1,7 @@
 /**
  * Brings the files that an instance wrote on another node to the home of its new volume. Each set
- * is `volumes/rescued/<id of the volume>.<random>/<path>/`. It lies there first on the instance's
- * node and then on the home, and is deleted on one only when the next has it on disk. So it
+ * is `volumes/rescued/<id of the volume>.<random>/<path>/`. A set is stored first on the instance's
+ * node and then on the home, and a node deletes it only when the next has it on disk. So it
  * survives restarts, follows a volume that moves, and waits for a home that is down or too old.
  */
 
@@ -53,7 +53,7 @@ export class RescuedFiles {
     return this.#store(key, draft => fill(join(draft, encodeURIComponent(path))))
   }
 
-  /** Rejects with `FndError`, and then keeps the set. */
+  /** Sends a set and deletes it here. On failure, rejects with `FndError` and keeps the set. */
   async send(set: RescuedSet, to: number): Promise<void> {
     const { key, path, dir } = set
     const tar = packPath(dir, encodeURIComponent(path))

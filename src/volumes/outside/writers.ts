@@ -1,10 +1,10 @@
 /**
- * The processes and containers that have written at a path which their function's volume has got
- * since. Those files would vanish with them, so each such writer goes through these states:
+ * The processes and containers that have written at a path before it was added to their function's
+ * volume. Those files would vanish with them, so each such writer goes through these states:
  *
  *   running   The function has a path that the writer does not mount. Its files are held.
- *   exited    It has stopped by itself, or for the first process that mounts the path.
- *   (gone)    Its files have been copied, or the path is no longer wanted.
+ *   exited    The writer has exited, or was stopped for the first process that mounts the path.
+ *   (gone)    The files have been copied, or the path is no longer wanted.
  *
  * Files are copied only after the exit, so that no acknowledged write comes after the copy. If the
  * copy fails, they stay held for the next attempt.
@@ -32,9 +32,9 @@ export interface OutsideWritersDeps {
 export interface WrittenFiles extends Amount {
   /** A service in a container wrote the files, so their owners and modes suit its image. */
   readonly isOfImage: boolean
-  /** Creates the directory. */
+  /** Copies the files into `dir`, which it creates. */
   copyTo(dir: string): Promise<void>
-  /** Call it when the copy is durable. */
+  /** Must be called once the copy is durable. */
   markTaken(): void
 }
 
@@ -42,7 +42,7 @@ interface Writer {
   state: 'running' | 'exited'
   readonly spec: FnSpec
   readonly files: HeldFiles
-  /** The paths that it mounts, and those that have been taken from it. */
+  /** The paths that the writer mounts, and those whose files have been taken from it. */
   readonly keptPaths: string[]
 }
 
@@ -87,7 +87,7 @@ export class OutsideWriters implements Disposable {
       if (spec.fnId !== fnId || state === 'exited') return
       if (pathsOutside(paths, keptPaths).length === 0) return
       await this.#deps.exec.runner.evict(({ key }) => key === spec.key, stopReason)
-      // Workers are not the runner's.
+      // `evict` stops only instances, because the runner does not manage workers.
       if ('sandboxed' in running) running.sandboxed.stopReason ??= stopReason
       await running.stop(stopTimeoutMsOf(spec))
       assert(writer.state === 'exited', 'a writer that was stopped has exited')
@@ -123,7 +123,7 @@ export class OutsideWriters implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    // A thread that is still copying must not find another file behind a descriptor.
+    // Keep descriptors open while a thread copies from them, or their numbers could be reused.
     for (const { spec, files } of this.#writers.values())
       if (!this.#copying.has(spec.fnId)) files[Symbol.dispose]()
     this.#writers.clear()

@@ -1,7 +1,7 @@
 /**
  * On a small disk, the whole ballast would take the room of a large volume's only snapshot. So the
- * half that serves a second full disk is lent to that snapshot. Only a single node does this: it
- * gives up its last snapshot when the disk fills, which brings the space back.
+ * half that is reserved for a second full disk is lent to that snapshot. Only a single node does
+ * this: it gives up its last snapshot when the disk fills, which brings the space back.
  */
 
 import { truncateSync } from 'node:fs'
@@ -20,10 +20,10 @@ const smallDiskBytes = 2560 * mib
 export class BallastLoan {
   readonly #cluster: ClusterParts
   readonly #dataDir: string
-  /** The snapshots that are being written with the loan. */
+  /** How many snapshots are being written with the loan. */
   #borrowers = 0
   #isLent = false
-  /** Undefined when the rows have changed. */
+  /** A cached result, reset to undefined when the rows of volumes change. */
   #hasLargeSnapshot: boolean | undefined
 
   constructor(cluster: ClusterParts, dataDir: string) {

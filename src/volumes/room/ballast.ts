@@ -1,13 +1,16 @@
-/** Decides how much disk space a node holds back from its volumes. Pure. */
+/**
+ * Decides the size of the ballast: a file that reserves disk space for the Raft log, and is shrunk
+ * (released) when volumes fill the disk. Pure.
+ */
 
 import { freeBytesFor } from '../../health/disk.ts'
 
 const mib = 2 ** 20
-/** What a release leaves free, which is enough for queued calls. */
+/** The free space after a release of ballast, which is enough for queued calls. */
 const freeBytesWanted = freeBytesFor.calls + 32 * mib
-/** Lasts for two releases, with room for what the node itself writes between them. */
+/** Enough to release ballast twice, with room for what the node itself writes in between. */
 export const ballastBytesMax = 2 * freeBytesWanted + 32 * mib
-/** Lasts for one release. */
+/** Enough to release ballast once. */
 export const ballastBytesMin = freeBytesWanted
 
 export interface BallastFacts {

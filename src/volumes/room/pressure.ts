@@ -1,16 +1,16 @@
-/** Names how short of space a node's disk is, and what that means for a volume. Pure. */
+/** Classifies how short of space a node's disk is, and what that means for a volume. Pure. */
 
 export interface Room {
-  /** What volumes and snapshots may still take. An app that grows below zero is stopped. */
+  /** What volumes and snapshots may still take. Below zero, an app that grows is stopped. */
   readonly spareBytes: number
-  /** The spare space that history leaves to the apps, which write faster than fnd can delete. */
+  /** The spare space that snapshots leave to the apps, which write faster than fnd can delete. */
   readonly headroomBytes: number
 }
 
 /**
- * - `ample`: nothing has to go.
- * - `short`: unused files go, and then older snapshots.
- * - `critical`: a single node also gives up last snapshots, which protect against no lost disk.
+ * - `ample`: nothing has to be deleted.
+ * - `short`: unused files are deleted, and then older snapshots.
+ * - `critical`: a single node also deletes last snapshots, which would not survive its disk anyway.
  */
 export type Pressure = 'ample' | 'short' | 'critical'
 

@@ -28,17 +28,20 @@ export interface ReclaimerDeps {
   readonly log: Logger
 }
 
-/** Less space than this is not worth a snapshot, nor another look at a disk that stays short. */
+/** Less space than this is not worth deleting a snapshot, or rechecking a disk that stays short. */
 const worthwhileBytes = 8 * 2 ** 20
 const retryMs = 10_000
-/** The last part of the thinnable space is mostly the indexes of many cheap snapshots. */
+/**
+ * The share of the thinnable space to aim for. The rest is mostly the indexes of many cheap
+ * snapshots.
+ */
 const bestEffortShare = 0.9
 const noticeMs = 24 * 3_600_000
 
 export class Reclaimer {
   readonly loan: BallastLoan
   readonly #deps: ReclaimerDeps
-  /** Two plans at a time would both give up snapshots for the same shortage. */
+  /** A lock, because two concurrent plans would both delete snapshots for the same shortage. */
   readonly #turns = new Serial()
   readonly #relieving = new SingleFlight(() => this.#turns.run(() => this.#relieve()))
   /** When each volume last lost snapshots for lack of space, by its id. */
@@ -68,14 +71,14 @@ export class Reclaimer {
     return this.isSingleNode ? criticalBytesOf(this.room()) + worthwhileBytes : 0
   }
 
-  /** The most for which `makeRoom` would succeed. */
+  /** The largest size for which `makeRoom` would succeed. */
   obtainableBytes(): number {
     const { spareBytes } = this.room()
     const unusedBytes = this.#deps.packs.releasedBytes()
     return spareBytes + unusedBytes + thinnableBytes(this.#facts('older')) - this.marginBytes()
   }
 
-  /** Call it regularly while the disk may be short. */
+  /** Starts to free space if the disk is short. Call it regularly while that may be so. */
   watch(): void {
     const room = this.room()
     if (pressureOf(room) === 'ample' || this.#relieving.isRunning) return
@@ -94,13 +97,13 @@ export class Reclaimer {
     })
   }
 
-  /** For files that are about to become live data. */
+  /** Makes room for files that are about to become live data, even by deleting last snapshots. */
   async relieveBefore(bytes: number): Promise<void> {
     if (this.room().spareBytes >= bytes + worthwhileBytes || (await this.makeRoom(bytes))) return
     await this.#turns.run(() => this.#thin('all', bytes + worthwhileBytes - this.room().spareBytes))
   }
 
-  /** Rejects with `FndError`, and with `volume-changed` if the row is no longer this one. */
+  /** Rejects with `FndError`, whose code is `volume-changed` if the row has a newer revision. */
   async deleteSnapshots({ id, revision }: Volume, numbers: readonly number[]): Promise<void> {
     const { state } = this.#deps.cluster
     const outcome = await state.propose({ type: 'volume.snapshots.delete', id, revision, numbers })
@@ -112,7 +115,7 @@ export class Reclaimer {
   expendableOf({ name, home, phase }: Volume): History['expendable'] {
     const { view, homes } = this.#deps.reconciler()
     const isTroubled = !view.isConnected(home) || homes.get(name)?.problem !== undefined
-    // Without a directory that serves, any snapshot may turn out to be the best that is left.
+    // Without a usable directory, any snapshot may turn out to be the best copy that is left.
     if (isTroubled || phase === 'arriving' || phase === 'fenced') return 'none'
     return this.isSingleNode && phase === 'open' && homes.has(name) ? 'all' : 'older'
   }
@@ -140,7 +143,7 @@ export class Reclaimer {
     const { spareBytes } = this.room()
     this.#due = { ms: performance.now() + retryMs, spareBytes: spareBytes - worthwhileBytes }
     await this.#freeUnused()
-    // Snapshots are deleted on all nodes. One without live data does not decide that.
+    // Deleting a snapshot affects all nodes, so only the home of a volume may decide to.
     if (this.#isHome) await this.#thinForLiveData()
     this.#due.spareBytes = Math.max(spareBytes, this.room().spareBytes) - worthwhileBytes
   }

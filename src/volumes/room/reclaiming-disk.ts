@@ -30,7 +30,7 @@ interface Shortage {
 
 /** Finding a shortage reads all changed files, so the result is trusted for this long. */
 const shortageMs = 10 * 60_000
-/** The app may write more between two attempts. */
+/** Several attempts are needed, because the app may write more while room is being made. */
 const attemptsMax = 3
 
 export class ReclaimingDisk implements VolumeDisk {
@@ -102,7 +102,7 @@ export class ReclaimingDisk implements VolumeDisk {
     }
     if (volume.phase === 'arriving') await this.#deleteFormerFiles(volume, snapshot)
     else if (volume.home === cluster.nodeId) return this.#prepareReplacing(volume, snapshot, bytes)
-    // The size is an estimate, so the copy is tried even if this fails.
+    // The size is an estimate, so the copy is tried even if `makeRoom` fails.
     await this.#reclaimer.makeRoom(bytes)
     await dirs.stage(id, snapshot)
   }
@@ -169,7 +169,8 @@ export class ReclaimingDisk implements VolumeDisk {
       throw new FndError('disk-full', { detail })
     }
     for (const hash of Object.keys(snapshot.packs)) await packs.ensure(hash)
-    // These will hold the present files. The handover's snapshot replaces any damaged one.
+    // The last snapshot's packs will hold the present files. The handover's snapshot replaces any
+    // that are damaged.
     const present = volume.last && reconciler().view.snapshot(volume, volume.last.number)
     for (const hash of Object.keys(present?.packs ?? {})) {
       if (!(hash in snapshot.packs)) await packs.ensure(hash).catch(ignoreOperational)
@@ -182,7 +183,7 @@ export class ReclaimingDisk implements VolumeDisk {
     const epoch = volume.epoch - 1
     const dir = dirs.dirOf({ id: volume.id, epoch })
     if (!volume.savedEpochs.includes(epoch) || !existsSync(dir)) return
-    // A restart may lie between the preparation and this step.
+    // Check the packs again, because fnd may have restarted since `#prepareReplacing`.
     for (const hash of Object.keys(snapshot.packs)) await packs.ensure(hash)
     log.info({ volume: volume.name }, 'no room for a second directory; replacing the saved files')
     await dirs.discardAndWait(dir)
@@ -200,7 +201,7 @@ export class ReclaimingDisk implements VolumeDisk {
   }
 }
 
-/** A failed replication quotes the refusal of each peer. */
+/** The text by which to recognise a full disk in a failed replication, which quotes each peer. */
 function noSpaceText(): string {
   return new FndError('disk-full').message
 }

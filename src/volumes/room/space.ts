@@ -36,9 +36,9 @@ import type { Reclaimer } from './reclaimer.ts'
 
 export interface VolumeUsage {
   sizes: Readonly<Record<string, number>> | undefined
-  /** Why only commands may use the volume. */
+  /** Set while the volume is full, when only commands may use it. */
   whyFull: string | undefined
-  /** Its size when there was last room for it. */
+  /** The volume's size when there was last room for it. */
   allowedBytes: number
   /** The next measurement is at this time, or as soon as the disk has less free space than this. */
   dueMs: number
@@ -50,18 +50,18 @@ export interface VolumeUsage {
 }
 
 const pace = { busyMs: 100, restMs: 1000 }
-/** With less spare space, writes that cause no event could fill the disk during a rest. */
+/** With less spare space, writes that cause no event could fill the disk between slow checks. */
 const restBytesMin = 2 ** 30
 /** Delays the measurement of a volume without events, which only a memory map can make grow. */
 const unchangedDelayMs = 60_000
 const measureMsMin = 1000
 /** Measuring takes at most about 1 % of a core for each volume. */
 const restFactor = 100
-/** The first walks of a thread run code that is not compiled yet. */
+/** Subtracted from a walk's duration, because a thread's first walks run uncompiled code. */
 const warmUpMs = 50
-/** Deleting rows from a database first makes its journal grow. */
+/** Growth that is tolerated, because deleting rows from a database first makes its journal grow. */
 const slackBytes = 16 * 2 ** 20
-/** Some file systems cannot allocate space without writing. */
+/** The wait after a failed allocation. Some file systems cannot allocate space without writing. */
 const allocateRetryMs = 60_000
 const namedFilesMax = 5
 const exitWait = { pollMs: 10, timeoutMs: 10_000 }
@@ -126,7 +126,7 @@ export class SpaceGuard implements Disposable {
     return whyExhausted(this.#space())
   }
 
-  /** Nothing may start to write before this has resolved. Rejects with `FndError`. */
+  /** Resizes the ballast, and must resolve before any writer starts. Rejects with `FndError`. */
   async protectLog(): Promise<void> {
     await this.#resizing.runFresh()
     this.wake()
@@ -134,7 +134,7 @@ export class SpaceGuard implements Disposable {
     if (detail !== undefined) throw new FndError('volume-full', { detail })
   }
 
-  /** The same for a command, whose user is told how to make room without one. */
+  /** Like `protectLog`, but the error says how to make room without running a command. */
   async protectLogFromCommand(home: Home): Promise<void> {
     await this.#resizing.runFresh()
     this.wake()
@@ -162,7 +162,7 @@ export class SpaceGuard implements Disposable {
         liveBytes: totalBytes(sizes),
         savedBytes: totalBytes(home.volume?.last?.sizes),
       }
-      // Most disks pass without a look at the rows of all snapshots.
+      // Most disks pass this cheap check, which avoids reading the rows of all snapshots.
       if (!isOutgrowingSnapshots({ ...facts, obtainableBytes: freeBytes })) return []
       obtainableBytes ??= Math.max(0, this.#reclaimer.obtainableBytes())
       if (!isOutgrowingSnapshots({ ...facts, obtainableBytes })) return []
@@ -188,7 +188,7 @@ export class SpaceGuard implements Disposable {
     this.#watches[Symbol.dispose]()
   }
 
-  /** Returns whether anything may be writing, or the disk needs a close watch. */
+  /** Returns whether anything may be writing, or the disk needs frequent checks. */
   #check(): boolean {
     const space = this.#space()
     const { freeBytes, spareBytes } = space
@@ -279,7 +279,7 @@ export class SpaceGuard implements Disposable {
     if (mustRelease(space)) await truncate(ballastPathOf(this.#dataDir), wantedBallastBytes(space))
     await this.#dirs.commitDeletions().catch(ignoreOperational)
     this.#allocateDueMs = 0
-    // The app that has filled the disk must not start again.
+    // Measure now, so that the app that has filled the disk does not start again.
     for (const home of homes) await this.measureNow(home)
   }
 
@@ -297,7 +297,7 @@ export class SpaceGuard implements Disposable {
       if (!(error instanceof FndError)) throw error
       if (error.code === 'volume-full') whyFull = error.detail
     }
-    // Read after the sizes, so that a growth which they include is never judged by older figures.
+    // Read the free space after the sizes, so that it reflects any growth that they include.
     const space = this.#space()
     const spareBytes = space.spareBytes - (this.#reclaimer.loan.targetBytes() - space.ballastBytes)
     const bytes = totalBytes(usage.sizes)
@@ -318,7 +318,7 @@ export class SpaceGuard implements Disposable {
     const nowMs = performance.now()
     walkMs ??= nowMs - startMs
     usage.dueMs = nowMs + Math.min(30_000, Math.max(measureMsMin, restFactor * (walkMs - warmUpMs)))
-    // Half of the room, so that the warning comes before the limit.
+    // Measure again when half of the room is used, so that the warning comes before the limit.
     const roomBytes = Math.min(limitBytes - bytes, spareBytes)
     usage.dueFreeBytes = freeBytes - Math.max(2 ** 20, roomBytes / 2)
   }

@@ -1,4 +1,4 @@
-/** Decides which snapshots give way when a disk is short of space. Pure. */
+/** Decides which snapshots are deleted when a disk is short of space. Pure. */
 
 import type { StoredSnapshot, Volume } from '../../model/volume.ts'
 import { firstUndoPoints } from '../retention.ts'
@@ -7,12 +7,12 @@ export interface History {
   readonly volume: Volume
   /** Oldest first. */
   readonly snapshots: readonly StoredSnapshot[]
-  /** Which of them may go. The last one is the volume's replica, unless there is only one node. */
+  /** Which snapshots may go. The last is the volume's replica, unless there is only one node. */
   readonly expendable: 'none' | 'older' | 'all'
 }
 
 export interface ThinningFacts {
-  /** Those of all volumes, because volumes with equal content share packs. */
+  /** The histories of all volumes, because volumes with equal content share packs. */
   readonly histories: readonly History[]
   /** False for a pack that this node lacks, or that something is reading. */
   readonly canFree: (hash: string) => boolean
@@ -37,8 +37,8 @@ export function planThinning(facts: ThinningFacts, wantedBytes: number): Candida
   const candidates = candidatesOf(facts)
   for (const { snapshot } of candidates) tally.remove(snapshot)
   if (tally.freedBytes < wantedBytes) return []
-  // A pack is free only when all its snapshots are gone. So the plan begins without any, and takes
-  // back each one that it can afford. That also spares those which cost next to nothing.
+  // A pack is free only when all its snapshots are gone. So the plan begins by removing every
+  // candidate, and takes back each one that it can afford. That also spares the cheap ones.
   const chosen: Candidate[] = []
   for (const candidate of candidates) {
     tally.add(candidate.snapshot)
@@ -49,7 +49,7 @@ export function planThinning(facts: ThinningFacts, wantedBytes: number): Candida
   return chosen
 }
 
-/** The most valuable comes first. */
+/** The snapshots that may be deleted, the most valuable first. */
 function candidatesOf({ histories, nowMs }: ThinningFacts): Candidate[] {
   const candidates = histories.flatMap(({ volume, snapshots, expendable }) => {
     if (expendable === 'none') return []

@@ -62,7 +62,7 @@ export class AppSnapshots {
     return outcomes
   }
 
-  /** All homes ask the one with the lowest id, so that volumes that are due share one round. */
+  /** Asks the home with the lowest id to coordinate, so that volumes that are due share a round. */
   async takePeriodic(app: string, schedule?: string): Promise<void> {
     const { nodeId, peers } = this.#deps.cluster
     const volumes = this.#reachableVolumesOf(app)
@@ -71,7 +71,7 @@ export class AppSnapshots {
     try {
       await periodicMethod.call(peers, coordinator, { app, schedule })
     } catch (error) {
-      // The volumes of this node need their snapshots even if that node is lost or too old.
+      // This node's volumes need their snapshots even if the coordinator is lost or too old.
       ignoreOperational(error)
       const own = volumes.filter(({ home }) => home === nodeId)
       await this.#joinRound(app, own, schedule)
@@ -80,7 +80,7 @@ export class AppSnapshots {
 
   /** Each home reports its own failures in `fnd status`, so the outcomes are not needed. */
   #joinRound(app: string, volumes: readonly Volume[], schedule?: string): Promise<void> {
-    // A volume that is busy with one round would be left out of another, so they take turns.
+    // An app's rounds run one at a time, or a volume that is busy with one would miss the other.
     const earlier = [...this.#rounds].filter(([key]) => key.startsWith(`${app}/`))
     return joinOrRun(this.#rounds, `${app}/${schedule ?? ''}`, async () => {
       await Promise.allSettled(earlier.map(([, round]) => round))
@@ -148,7 +148,7 @@ export class AppSnapshots {
     }
     // All locks are requested in one tick, so two groups get them in the same order.
     await Promise.all(names.map(takeOne))
-    // The clients of a late volume are taken again, so that they are at least not older than it.
+    // Snapshot the clients of a late volume again, so that they are at least not older than it.
     const late = names.findIndex(name => group.isLate(name) && outcomes.get(name)?.snapshot)
     if (late >= 0) await this.#takeGroup({ ...request, names: names.slice(late + 1) }, outcomes)
   }

@@ -31,8 +31,8 @@ export async function captureFromSubvolume(
   if (obstacle !== undefined) return obstacle
   return withCapture(thread, async () => {
     await thread.call('expectCopy', request)
-    // Dirty pages would be written during the pause. The second flush takes those that have come
-    // during the first, and during the wait for the app's other volumes.
+    // Flush now, or dirty pages would be written during the pause. The second flush covers the
+    // pages dirtied during the first, and during the wait for the app's other volumes.
     await thread.call('syncFileSystem', dir)
     await needsPause(true)
     await thread.call('syncFileSystem', dir)

@@ -13,7 +13,7 @@ import { Barrier } from '../locks/barrier.ts'
 
 /** The limits get shorter as more is held up: first restarts, then starts, and then requests. */
 const waitsMs = { copied: 30_000, locked: 10_000, frozen: 5000 }
-/** On Btrfs, a volume copies after its pause, so it gets the time for that here. */
+/** On Btrfs, a volume is copied after its pause, so this wait includes the time for copying. */
 const recordingWaitMs = waitsMs.copied + 10_000
 
 type Stage = keyof typeof waitsMs
@@ -67,7 +67,10 @@ export class SnapshotGroup {
     return this.#atMs
   }
 
-  /** If the node is lost between two records, a database must not be ahead of its uploads. */
+  /**
+   * Waits until the snapshots of the volume's clients are recorded. If the node is lost between two
+   * records, a database must not be ahead of the uploads that it refers to.
+   */
   async untilClientsRecorded(name: string): Promise<void> {
     const clients = this.#names.slice(this.#names.indexOf(name) + 1)
     const ends = clients.flatMap(one => (this.isLate(one) ? [] : this.#ends.get(one)?.promise))

@@ -19,7 +19,7 @@ const isStepRequest = is.object({
   reason: isReason,
   /** A volume may stay out of a periodic snapshot, and then has no outcome. */
   isPeriodic: is.boolean,
-  /** The `snapshot_every` of the volume that is due. Volumes with another one stay out. */
+  /** The `snapshot_every` of the volume that is due. Volumes with another schedule stay out. */
   schedule: is.optional(is.text),
   /** How long each node may take. A snapshot that needs longer goes on, but counts as failed. */
   waitMs: is.count,

@@ -49,26 +49,29 @@ interface LongPause {
 const manualCompactionEveryMs = 3_600_000
 /** The wait for a new volume's first snapshot, and after one has failed. */
 const snapshotSoonMs = 10_000
-/** After a pause up to this length, a volume gives up its rest to stay in step with its app. */
+/**
+ * A volume whose last pause was at most this long joins its app's snapshots even while resting,
+ * which is the time without periodic snapshots after a long pause.
+ */
 const joinedPauseMsMax = 2000
 /** Fewer files are checked in about 10 ms, which watching them would hardly shorten. */
 const watchedFilesMin = 2000
 
-/** The asynchronous methods need the volume's lock. */
+/** The caller of an asynchronous method must hold the volume lock. */
 export class Snapshotter {
   /** Why the last snapshot failed. */
   failure: string | undefined
   readonly #deps: SnapshotterDeps
   readonly #name: string
-  /** The wait for the next periodic snapshot counts from then. Undefined if one is due anyway. */
+  /** When the wait for the next periodic snapshot began. Undefined if one is due anyway. */
   #waitingSinceMs: number | undefined
-  /** Finding the next time of a cron expression is too slow for every tick. */
+  /** A cache, because finding the next time of a cron expression is too slow for every tick. */
   #planned = { key: '', dueMs: 0 }
   #earliestMs: number
-  /** Until then, a long pause keeps periodic snapshots from being taken. */
+  /** The time until which periodic snapshots are postponed after a long pause. */
   #restUntilMs = -Infinity
   #lastPauseMs = 0
-  /** From the instant of the last successful snapshot until its record. */
+  /** The time from the instant of the last successful snapshot until it was recorded. */
   #lastDelayMs = 0
   #lastRestMs = 0
   #lastDurationMs = 0
@@ -127,7 +130,7 @@ export class Snapshotter {
     return this.#times ? 0 : Math.max(0, this.#restUntilMs - this.#now())
   }
 
-  /** Whether to take part when a volume of the app is due that has this schedule. */
+  /** Whether to take part when another volume of the app, which has this schedule, is due. */
   joins(schedule: string | undefined): boolean {
     if (this.#times) return schedule === this.schedule
     // Frequent snapshots of uploads must not keep their database frozen.
@@ -145,7 +148,7 @@ export class Snapshotter {
     if (this.#times && this.#waitingSinceMs !== undefined) this.#waitingSinceMs = this.#savedMs
   }
 
-  /** Each snapshot puts off the next periodic one, so frequent ones must compact in its place. */
+  /** Each snapshot postpones the periodic one, so frequent ones must compact instead of it. */
   shouldCompact(reason: SnapshotReason): boolean {
     const everyMs = reason === routine ? defaultIntervalMs : manualCompactionEveryMs
     return this.#now() - this.#compactedMs >= everyMs
@@ -218,7 +221,8 @@ export class Snapshotter {
       throw error
     } finally {
       this.#isCapturing = false
-      // A volume that rested for another's slow freeze would fall behind the rest of its app.
+      // Do not count the wait for other volumes to freeze, or this one would rest for their
+      // slowness and fall behind the rest of its app.
       this.#planNext(Math.max(0, timing.pauseMs - othersMs), bytes)
     }
   }

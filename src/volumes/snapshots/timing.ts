@@ -11,7 +11,7 @@ const restMsPerGib = 2 * minuteMs
 const restMsMax = 60 * minuteMs
 const longPauseMs = 1000
 
-/** The time without periodic snapshots after the last two pauses. One stall alone causes none. */
+/** The time without periodic snapshots, from the last two pauses. A lone stall is ignored. */
 export function restAfterMs(pausesMs: readonly [number, number], bytes: number): number {
   const limitMs = Math.min(restMsMax, (restMsPerGib * bytes) / 2 ** 30)
   return Math.min(restPerPause * Math.min(...pausesMs), limitMs)

@@ -50,7 +50,7 @@ function resolveConflicts(state: SyncState, tree: FileTree): boolean {
   return state.conflicts.size < before
 }
 
-/** Reads the record, and finds out how far an interrupted run has come. */
+/** Reads the sync state, and finds out how far an interrupted run got. */
 export function openSyncState(source: string, tree: FileTree): SyncState {
   const state = new SyncState(source)
   const { subpath, changes } = state.unfinished
@@ -101,7 +101,7 @@ function planChanges(
 ): Map<string, Content> {
   const { subpath } = place
   const known = [...state.base.keys()].filter(path => isVisible(path, place))
-  // Nothing could be mounted otherwise, so a deleted file or folder begins anew.
+  // If the mounted file or folder was deleted, copy it anew, or there would be nothing to mount.
   if (tree.statsOf(subpath) === undefined) for (const path of known) state.base.delete(path)
   for (const path of state.conflicts.keys())
     if (isVisible(path, place)) state.conflicts.delete(path)
@@ -212,7 +212,7 @@ function changeFiles(
   }
 }
 
-/** An entry point may have chosen an owner and a mode, and may not do so a second time. */
+/** Keeps the owner and mode of a replaced file, which an entry point may set only once. */
 function inheritAccess(tree: FileTree, draft: string, path: string, content: string): void {
   const replaced = tree.statsOf(path)
   setOwner(draft, replaced ?? tree.makeDirectory(parentOf(path)))

@@ -10,7 +10,7 @@ export type Content = string | undefined
 
 export const directory = 'directory'
 export const linkPrefix = 'link:'
-/** Equals nothing that a project can have, and so is never replaced. */
+/** A content that equals nothing that a project can have, and so is never replaced. */
 export const foreign = 'foreign'
 
 export function contentOf({ id, target }: TreeEntry): string {
@@ -40,8 +40,8 @@ export interface Versions {
 }
 
 /**
- * For a path that the project has changed. A service's write always stays, because the volume has
- * its only copy, while the project's version is still with the user.
+ * Decides on a path that the project has changed. A service's write always stays, because the
+ * volume has its only copy, while the user still has the project's version.
  */
 export function decideChange({
   base,

@@ -38,7 +38,7 @@ export async function findActiveMounts(
   return activeMountsOf(mounts, manifest?.kind === 'files' ? manifest.mounts : [])
 }
 
-/** Identifies the synced mounts of a named volume in its record. */
+/** The keys under which the sync state records the synced mounts of a named volume. */
 export function liveKeysOf(members: readonly StoredFn[], dir: string): string[] {
   return members.flatMap(route =>
     mountsOf(route).flatMap(one =>

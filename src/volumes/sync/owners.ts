@@ -43,7 +43,10 @@ export function applyOwners(
   }
 }
 
-/** A service that runs as root, or that only reads, may have been the first to mount the files. */
+/**
+ * Gives the files to the writing service. Another service, which runs as root or only reads, may
+ * have been the first to mount them.
+ */
 function giveToWriter({ place, tree, state, user, root }: OwnersJob): void {
   const formerUid = state.mounts.get(place.key)?.uid ?? 0
   if (formerUid === user.uid) return
@@ -57,8 +60,8 @@ function giveToWriter({ place, tree, state, user, root }: OwnersJob): void {
 }
 
 /**
- * A second user writes through the group, because MySQL ignores configuration that everyone can
- * write. Only a third needs that.
+ * Lets a second user write through the group, because MySQL ignores configuration that everyone can
+ * write. Files become world-writable only for a third user.
  */
 function shareWithWriter({ tree, state, wanted, user, root }: OwnersJob): void {
   const others = Array.from(state.mounts.values(), one => one.uid)
@@ -104,7 +107,10 @@ function applyPermissions(
   return result
 }
 
-/** Undefined unless the file is private, and its container depends on its owner. */
+/**
+ * The uid that must be able to read a private file. Undefined unless the file is private, and its
+ * container depends on its owner.
+ */
 function readerOf({ mode = 0o644, owner, isDefaultOwner }: Permission): number | undefined {
   return (mode & 0o007) === 0 && !isDefaultOwner ? owner?.uid : undefined
 }

@@ -12,7 +12,7 @@ export interface ProjectFiles {
   readonly path: string
 }
 
-/** Where a mount is in its named volume. Its paths are in Latin-1, as in `FileTree`. */
+/** Where a mount is in its named volume. All paths are in Latin-1, as in `FileTree`. */
 export interface MountPlace {
   /** The directory of the named volume. */
   readonly source: string

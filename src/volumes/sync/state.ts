@@ -20,7 +20,7 @@ import {
 import { type Content, directory, isVisible } from './decide.ts'
 import { textOfName } from './tree.ts'
 
-/** The name of a path's directory is encoded, and so has no `#`. */
+/** Cannot match the directory of a path, whose name is URL-encoded and so has no `#`. */
 const statePrefix = '#sync-'
 const headerBytesMax = 128 * 1024
 const pathsShownMax = 10
@@ -84,12 +84,18 @@ export function readSyncReport(source: string): SyncReport | undefined {
 }
 
 export class SyncState {
-  /** By service and mount point. A restart of an older version must not undo a sibling's files. */
+  /**
+   * By service and mount point, so that restarting an older version of one service does not undo
+   * the files of another.
+   */
   readonly mounts = new Map<string, AppliedMount>()
   readonly base = new Map<string, BaseEntry>()
-  /** What the project has at each path where a service's version has stayed. */
+  /** The project's content at each path where a service's version was kept. */
   readonly conflicts = new Map<string, Content>()
-  /** Saved before the files change, so that after a crash they do not pass for a service's. */
+  /**
+   * Saved before the files change, so that after a crash the changes are not mistaken for a
+   * service's writes.
+   */
   unfinished = { subpath: '', changes: new Map<string, Content>() }
   readonly #file: string
   #events: readonly SyncEvent[] = []

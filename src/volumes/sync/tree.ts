@@ -125,7 +125,7 @@ export class FileTree {
 
   /**
    * Moves a file or link to the path. A container that mounts a single file would go on using the
-   * replaced one, so a file that `isMounted` is overwritten instead.
+   * replaced one, so with `isMounted` the file is overwritten in place instead.
    */
   put(draft: string, path: string, isMounted = false): void {
     this.makeDirectory(parentOf(path))

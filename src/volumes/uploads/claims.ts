@@ -25,8 +25,9 @@ const claimMethod = new PeerMethod('volume.claim-uploads', {
 })
 
 /**
- * A deploy claims in its first step, because a service may crash when an earlier step restarts its
- * database. A node that misses this claims when it learns of the service's rollout.
+ * A deploy claims the files in its first step, because a service may crash when an earlier step
+ * restarts its database. A node that misses the request claims them when it learns of the service's
+ * rollout.
  */
 export function shareUploadClaims(cluster: ClusterParts, exec: ExecParts): ClaimUploads {
   const routeOf = (fnId: string) => cluster.store.routes.fnById(fnId)
@@ -40,7 +41,7 @@ export function shareUploadClaims(cluster: ClusterParts, exec: ExecParts): Claim
   }
 }
 
-/** Those of `targets` at which the serving version has no volume, and so may have an upload. */
+/** The `targets` at which the serving version has no volume, and so may have an upload. */
 export function newTargetsOf(route: FnRoute | undefined, targets: readonly string[]): string[] {
   const annotations = route && served(route).fn.annotations
   if (annotations === undefined || !(filesSetting in annotations)) return []

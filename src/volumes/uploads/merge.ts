@@ -26,7 +26,7 @@ import { FileTree, nameOfText, setOwner } from '../sync/tree.ts'
 export interface MergeRequest extends MountPlace {
   /** The container's file or folder. */
   readonly copy: string
-  /** What the container began with. Without this, all its files count as written. */
+  /** The files that the container began with. If undefined, all its files count as written. */
   readonly files: ProjectFiles | undefined
 }
 
@@ -113,13 +113,13 @@ class Merge {
     }
   }
 
-  /** SQLite would apply the log of one database to the other. */
+  /** Whether this is the log of a colliding database, which SQLite would apply to the other one. */
   #isLogOfCollision(path: string): boolean {
     const suffix = companionSuffixes.find(one => path.endsWith(one))
     return suffix !== undefined && this.#collisions.has(path.slice(0, -suffix.length))
   }
 
-  /** The files become a further path of the volume, which nothing mounts. */
+  /** Saves the colliding files as a further path of the volume, which nothing mounts. */
   #setCollisionsAside(): void {
     const { source, subpath, copy } = this.#request
     if (this.#collisions.size === 0) return

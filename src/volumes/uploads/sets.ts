@@ -1,4 +1,4 @@
-/** Lists the claimed files on disk. Backups and recoveries need this without the rest. */
+/** Lists the claimed files on disk, for backups and recoveries, which need only that. */
 
 import { existsSync, lstatSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,9 +8,9 @@ import {
   writtenUploadsDirOf,
 } from '../../exec/docker/upload-claims.ts'
 
-/** `mounts` has only those that no volume has taken yet. */
+/** The claimed files of one container. `mounts` omits the mounts that a volume has taken. */
 export interface UploadSet extends UploadClaim {
-  /** The id of its container. */
+  /** The id of the container. */
   readonly id: string
   readonly dir: string
   readonly changedMs: number

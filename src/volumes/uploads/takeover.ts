@@ -41,7 +41,10 @@ const collectMethod = new PeerMethod('volume.collect-uploads', {
 })
 
 const deliverEveryMs = 10_000
-/** A deploy that has claimed files may fail before it reaches their service, and be given up. */
+/**
+ * How long files are kept that no volume wants. The deploy that claimed them may have failed before
+ * it reached their service, and been given up.
+ */
 const unwantedMsMax = 7 * 24 * 3_600_000
 const stopReason = 'its files are moving into a volume'
 const unit = { operation: 'keeping a volume' }
@@ -87,7 +90,10 @@ export class UploadTakeover {
     contain(unit, () => this.#delivering.runFresh())
   }
 
-  /** Lets running calls finish, so call it before taking the gate's lock. */
+  /**
+   * Stops the claimed containers on all nodes, and collects their files. Call it before taking the
+   * gate's lock, because it lets running calls finish.
+   */
   async collect({ fnId, volume }: FnSpec): Promise<void> {
     const { store, peers } = this.#deps.cluster
     const route = store.routes.fnById(fnId)
@@ -123,7 +129,10 @@ export class UploadTakeover {
     }
   }
 
-  /** A set is kept until its rollout ends, so that this is still known after a restart of fnd. */
+  /**
+   * Repeats the `lendVolumePath` calls of `merge` after a restart of fnd. A set is kept until its
+   * rollout ends for this purpose.
+   */
   #lendTakenMounts(): void {
     const { cluster, exec } = this.#deps
     for (const { fnId, taken } of this.#sets.list()) {

@@ -1,6 +1,6 @@
 /**
- * The claimed files of containers that have stopped. Each set lies first on its container's node
- * and then on the volume's home, and is deleted on one only when the next has it on disk.
+ * The claimed files of containers that have stopped. Each set is stored first on its container's
+ * node and then on the volume's home. A node deletes it only when the next has it on disk.
  */
 
 import { renameSync, rmSync } from 'node:fs'
@@ -53,7 +53,7 @@ export class WrittenUploads {
     fsyncDirSync(dir)
   }
 
-  /** The claim goes first, or the missing files would pass for deletions by the container. */
+  /** Deletes the claim first, or missing files would be taken for deletions by the container. */
   async remove({ dir }: UploadSet): Promise<void> {
     rmSync(claimFileOf(dir), { force: true })
     fsyncDirSync(dir)
