@@ -213,6 +213,7 @@ export const MSG_DONTWAIT = 0x40
 export const MSG_NOSIGNAL = 0x4000
 export const MSG_CMSG_CLOEXEC = 0x4000_0000
 export const SCM_RIGHTS = 1
+export const SHUT_RD = 0
 export const SHUT_WR = 1
 export const SHUT_RDWR = 2
 export const SOL_NETLINK = 270
@@ -232,6 +233,10 @@ export const IP_TRANSPARENT = 19
 export const IPV6_V6ONLY = 26
 export const TCP_INFO = 11
 export const TCP_ESTABLISHED = 1
+export const TCP_FIN_WAIT1 = 4
+export const TCP_FIN_WAIT2 = 5
+export const TCP_TIME_WAIT = 6
+export const TCP_LISTEN = 10
 export const FIONREAD = 0x541b
 
 // netdevice(7), packet(7) and rtnetlink(7)
@@ -254,3 +259,21 @@ export const IFA_CACHEINFO = 6
 export const IFA_FLAGS = 8
 export const IFA_F_NODAD = 0x2
 export const IFA_F_NOPREFIXROUTE = 0x200
+export const LOOPBACK_IFINDEX = 1
+export const RTM_NEWROUTE = 24
+export const RT_TABLE_LOCAL = 255
+export const RT_SCOPE_HOST = 254
+export const RTPROT_STATIC = 4
+export const RTN_LOCAL = 2
+export const RTA_DST = 1
+export const RTA_OIF = 4
+export const RTA_PREFSRC = 7
+
+// netlink(7) and sock_diag(7)
+export const NETLINK_ROUTE = 0
+export const NETLINK_SOCK_DIAG = 4
+export const NLMSG_ERROR = 2
+export const NLMSG_DONE = 3
+export const NLM_F_DUMP = 0x300
+export const SOCK_DIAG_BY_FAMILY = 20
+export const SOCK_DESTROY = 21

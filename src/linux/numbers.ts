@@ -42,6 +42,7 @@ export const syscallNumbers = {
   kcmp: [312, 272],
   kexec_load: [246, 104],
   keyctl: [250, 219],
+  listen: [50, 201],
   lseek: [8, 62],
   memfd_create: [319, 279],
   mkdirat: [258, 34],

@@ -12,6 +12,7 @@ import { whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
 import { isNameOnNetworks } from '../exec/docker/network-names.ts'
 import type { FnSpec, StartSpec } from '../exec/driver.ts'
 import type { ContainerNetwork, InstanceNetwork } from '../exec/network.ts'
+import type { InstanceEvent } from '../exec/observers.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
 import { readOrEmpty } from '../linux/own-cgroups.ts'
@@ -21,6 +22,7 @@ import { privateAddressOf, tcpPortsOfRoute } from '../model/private-ports.ts'
 import { groupIdOf } from '../model/services/group-names.ts'
 import { isAnyPortInstance, type LazyPorts } from '../ports/lazy-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { DirectPaths } from './direct/direct-paths.ts'
 import { Firewall, type FirewallDeps } from './firewall.ts'
 import { type AppView, LocalApp, type LocalAppDeps } from './local-app.ts'
 import type { NamedPort, PortListener } from './named-ports.ts'
@@ -43,6 +45,7 @@ const unit = { operation: 'updating the network of an app' }
 export class AppNetworks implements Disposable {
   readonly firewall: Firewall
   readonly names: ServiceNames
+  readonly direct: DirectPaths
   readonly #deps: AppNetworksDeps
   /** The apps that have had an instance here, by id. */
   readonly #apps = new Map<string, LocalApp>()
@@ -69,6 +72,13 @@ export class AppNetworks implements Disposable {
       onChange: () => this.#updateSoon(this.#apps.keys()),
     })
     this.names = new ServiceNames(cluster, exec.specs, taken)
+    this.direct = new DirectPaths({
+      cluster,
+      exec,
+      names: this.names,
+      onOutdated: appId => this.#updateSoon([appId]),
+      onFailure: () => this.#retryLater(),
+    })
     cluster.store.routes.follow(({ before, after }) => {
       const route = after ?? before
       if (route !== undefined) this.#updateSoon([route.app.id])
@@ -110,10 +120,16 @@ export class AppNetworks implements Disposable {
     this.#updateSoon([appId])
   }
 
+  /** A server that has become ready may get direct connections. */
+  onInstanceEvent({ kind, spec }: InstanceEvent): void {
+    if (kind === 'ready' && spec.volume !== undefined) this.#updateSoon([spec.appId])
+  }
+
   [Symbol.dispose](): void {
     this.#isClosed = true
     this.#cancelRetry?.()
     this.#hostsWatch?.close()
+    this.direct[Symbol.dispose]()
     for (const app of this.#apps.values()) app[Symbol.dispose]()
     this.firewall[Symbol.dispose]()
   }
@@ -123,15 +139,10 @@ export class AppNetworks implements Disposable {
     using resources = new DisposableStack()
     resources.use(this.#deps.ports.addContainer(spec, network))
     try {
-      const { whyNoNames } =
-        resources.use(
-          this.#appOf(spec)?.addContainer(
-            network,
-            isAnyPortInstance(spec) ? spec.fnId : undefined,
-            spec.fnId,
-          ),
-        ) ?? {}
-      if (whyNoNames) resources.use(this.firewall.addContainerGap('names', whyNoNames))
+      const instanceOf = isAnyPortInstance(spec) ? spec.fnId : undefined
+      const added = resources.use(this.#appOf(spec)?.addContainer(network, instanceOf, spec.fnId))
+      if (added?.whyNoNames) resources.use(this.firewall.addContainerGap('names', added.whyNoNames))
+      else if (added !== undefined) resources.use(this.direct.addContainer(spec, network))
     } catch (cause) {
       resources.use(this.firewall.addContainerGap('containers', refusalOf(cause)))
     }
@@ -152,7 +163,11 @@ export class AppNetworks implements Disposable {
       foreignTtl: this.firewall.foreignTtl,
       hostsFile: join(config.dataDir, 'run', `hosts-${Bun.hash(appId).toString(16)}`),
       listen: (port, clientId) => this.#listen(appId, port, clientId),
-      isOpen: target => this.#deps.ports.isOpen(target),
+      isOpen: async target => {
+        const isOpen = await this.#deps.ports.isOpen(target)
+        if (isOpen) this.direct.addPort(appId, target)
+        return isOpen
+      },
       onEmpty: () => this.#updateSoon([appId]),
       onFailure: () => this.#retryLater(),
     }
@@ -232,6 +247,7 @@ export class AppNetworks implements Disposable {
       this.#apps.delete(appId)
       app[Symbol.dispose]()
     } else app?.update(this.#viewOf(appId, app.name))
+    this.direct.update(appId)
   }
 
   #updateIsolation(appId: string): void {

@@ -1,9 +1,12 @@
 /** Asks the kernel what the host's packets to a container look like. */
 import { closeSync } from 'node:fs'
+import type { Address } from '../base/parse/address.ts'
 import { AF_INET, SOCK_CLOEXEC, SOCK_DGRAM } from '../linux/constants.ts'
 import { addressBytes } from '../linux/nftables/messages.ts'
 import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { mustSyscall, syscall } from '../linux/syscall.ts'
+
+const socketAddressBytes = 16
 
 export function defaultTtl(): number {
   return Number(readOrEmpty('/proc/sys/net/ipv4/ip_default_ttl')) || 64
@@ -11,15 +14,27 @@ export function defaultTtl(): number {
 
 /** Undefined if there is no route. Connecting a UDP socket sends nothing. */
 export function sourceAddressFor(destination: string): string | undefined {
-  const name = Buffer.alloc(16)
-  name.writeUInt16LE(AF_INET, 0)
-  name.set(addressBytes(destination), 4)
+  const name = encodeSocketAddress({ host: destination, port: 0 })
   const fd = mustSyscall('socket', AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0)
   try {
     if (syscall('connect', fd, name, name.length) < 0) return undefined
-    mustSyscall('getsockname', fd, name, Int32Array.of(name.length))
-    return name.subarray(4, 8).join('.')
+    return localAddressOf(fd).host
   } finally {
     closeSync(fd)
   }
+}
+
+/** Returns a `struct sockaddr_in`. */
+export function encodeSocketAddress({ host, port }: Address): Buffer {
+  const name = Buffer.alloc(socketAddressBytes)
+  name.writeUInt16LE(AF_INET, 0)
+  name.writeUInt16BE(port, 2)
+  name.set(addressBytes(host), 4)
+  return name
+}
+
+export function localAddressOf(fd: number): Address {
+  const name = Buffer.alloc(socketAddressBytes)
+  mustSyscall('getsockname', fd, name, Int32Array.of(name.length))
+  return { host: name.subarray(4, 8).join('.'), port: name.readUInt16BE(2) }
 }

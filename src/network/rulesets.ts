@@ -3,7 +3,7 @@
  * the reasons, and `nft list ruleset` shows the result. Pure.
  */
 import { createHash } from 'node:crypto'
-import { IPPROTO_TCP, IPPROTO_UDP } from '../linux/constants.ts'
+import { IPPROTO_TCP, IPPROTO_UDP, LOOPBACK_IFINDEX } from '../linux/constants.ts'
 import * as nft from '../linux/nftables/constants.ts'
 import {
   addressBytes,
@@ -72,11 +72,10 @@ export function labelOf(appId: string, what: 'instances' | 'private ports'): num
 const { destination, destinationPort, priority: label, source, sourcePort, uid } = fields
 const [synFlag, ackFlag] = [0x02, 0x10]
 const newConnectionBit = 0x08
-const loopbackIndex = 1
 const interfaceKindBytes = 16
 
-const isIpv4 = equals(fields.family, Uint8Array.of(nft.NFPROTO_IPV4))
-const isTcp = equals(fields.protocol, Uint8Array.of(IPPROTO_TCP))
+export const isIpv4 = equals(fields.family, Uint8Array.of(nft.NFPROTO_IPV4))
+export const isTcp = equals(fields.protocol, Uint8Array.of(IPPROTO_TCP))
 const isUdp = equals(fields.protocol, Uint8Array.of(IPPROTO_UDP))
 const isSyn = [
   ...isTcp,
@@ -89,7 +88,7 @@ const goesToBridge = equals(
 )
 const labelByAddress = setFromMap(targets.priority, 'address_labels', destination)
 
-/** Connection tracking runs between these, so it sees the listener's port in both directions. */
+/** Connection tracking and NAT run between these. */
 const earlyOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -350 }
 const lateOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -5 }
 const natOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -100, type: 'nat' } as const
@@ -101,8 +100,9 @@ const natOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -100, type: 'nat' }
 export type Redirect = 'rewrite' | 'nat' | 'none'
 
 interface RedirectRules {
-  readonly early: readonly Rule[]
-  readonly late: readonly Rule[]
+  /** These see the packets of a client, and `responses` those of a listener. */
+  readonly requests: readonly Rule[]
+  readonly responses: readonly Rule[]
   readonly chains: TableDefinition['chains']
 }
 
@@ -110,21 +110,21 @@ function redirectRules(redirect: Redirect): RedirectRules {
   const isTcpOnIpv4 = [...isIpv4, ...isTcp]
   const toListener = ['to_listener', destination, destinationPort] as const
   const refuseOtherPorts = [isIpv4, isSyn, isIn('names', destination), resetConnection]
-  if (redirect === 'none') return { early: [refuseOtherPorts], late: [], chains: {} }
+  if (redirect === 'none') return { requests: [refuseOtherPorts], responses: [], chains: {} }
   if (redirect === 'nat') {
     const rules = [[isTcpOnIpv4, setFromMap(targets.natDestinationPort, ...toListener)]]
     return {
-      early: [[isTcpOnIpv4, isInMap(...toListener), accept], refuseOtherPorts],
-      late: [],
+      requests: [[isTcpOnIpv4, isInMap(...toListener), accept], refuseOtherPorts],
+      responses: [],
       chains: { nat_output: { hook: natOutput, rules } },
     }
   }
   return {
-    early: [
+    requests: [
       [isTcpOnIpv4, setFromMap(targets.destinationPort, ...toListener), accept],
       refuseOtherPorts,
     ],
-    late: [[isTcpOnIpv4, setFromMap(targets.sourcePort, 'from_listener', source, sourcePort)]],
+    responses: [[isTcpOnIpv4, setFromMap(targets.sourcePort, 'from_listener', source, sourcePort)]],
     chains: {},
   }
 }
@@ -167,7 +167,7 @@ export function hostTable(
     ...names.chains,
     early_output: {
       hook: earlyOutput,
-      rules: [[isSyn, jump('label_connection')], [isUdp, isIpv4, labelByAddress], ...names.early],
+      rules: [[isSyn, jump('label_connection')], [isUdp, isIpv4, labelByAddress], ...names.requests],
     },
     label_connection: {
       rules: [
@@ -179,7 +179,7 @@ export function hostTable(
     late_output: {
       hook: lateOutput,
       rules: [
-        ...names.late,
+        ...names.responses,
         [isSyn, isIn('instances', uid), jump('check_process')],
         [isUdp, isIn('instances', uid), jump('check_process')],
       ],
@@ -210,11 +210,15 @@ export function containerTable(
   redirect: Redirect,
 ): TableDefinition<ContainerSet> {
   const names = redirectRules(redirect)
+  // Connection tracking must see the port that the client uses, because a direct connection keeps
+  // its entry there when fnd restarts and listens on other ports.
+  const [early, late] =
+    redirect === 'rewrite' ? [names.responses, names.requests] : [names.requests, names.responses]
   const isLocalTtl = differs(fields.ttl, Uint8Array.of(foreignTtl))
   const chains: TableDefinition['chains'] = {
     ...names.chains,
-    early_output: { hook: earlyOutput, rules: names.early },
-    late_output: { hook: lateOutput, rules: names.late },
+    early_output: { hook: earlyOutput, rules: early },
+    late_output: { hook: lateOutput, rules: late },
     input: {
       hook: { number: nft.NF_INET_LOCAL_IN, priority: 0 },
       rules: [
@@ -224,7 +228,7 @@ export function containerTable(
     },
     check_sender: {
       rules: [
-        [equals(fields.inputInterface, wordBytes(loopbackIndex)), accept],
+        [equals(fields.inputInterface, wordBytes(LOOPBACK_IFINDEX)), accept],
         ...(host ? [[isIpv4, equals(source, addressBytes(host)), isLocalTtl, accept]] : []),
         [isIpv4, isIn('peers', source), accept],
         ...refuse.rules,

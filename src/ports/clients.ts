@@ -14,6 +14,11 @@ export interface ClientLimits {
 
 export type Destination = Pick<PrivatePort, 'appName' | 'fnId' | 'port'> & Pick<Target, 'isSetup'>
 
+/** The connections that the kernel carries. They cost fnd nothing, so no limit applies to them. */
+export interface DirectClients {
+  count(fnId?: string): readonly { readonly appName: string; readonly count: number }[]
+}
+
 interface AppClients {
   /** With the id of the function that each has connected to. */
   readonly open: Map<SocketSide, string>
@@ -73,11 +78,15 @@ export class Clients implements Disposable {
     }
   }
 
-  register(metrics: Pick<Metrics, 'add'>): void {
+  register(metrics: Pick<Metrics, 'add'>, direct: DirectClients): void {
     metrics.add({
       name: 'fnd_tcp_connections',
-      samples: () =>
-        Array.from(this.#apps, ([app, { open }]) => ({ labels: { app }, value: open.size })),
+      samples: () => {
+        const counts = new Map(Array.from(this.#apps, ([app, { open }]) => [app, open.size]))
+        for (const { appName, count } of direct.count())
+          counts.set(appName, (counts.get(appName) ?? 0) + count)
+        return Array.from(counts, ([app, value]) => ({ labels: { app }, value }))
+      },
     })
     metrics.add({
       name: 'fnd_tcp_refused_total',

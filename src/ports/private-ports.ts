@@ -45,7 +45,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import { Activity } from './activity.ts'
 import { claimAddress } from './claim.ts'
-import { Clients, type Destination } from './clients.ts'
+import { Clients, type Destination, type DirectClients } from './clients.ts'
 import { Listeners, type PrivatePort } from './listeners.ts'
 import { LocalServers } from './local-servers.ts'
 import { OpenPorts, type PortState, portStates } from './open-ports.ts'
@@ -63,6 +63,7 @@ export interface PrivatePortsDeps {
   readonly balancer: Pick<Balancer, 'soleNodeOf'>
   readonly volumes: Pick<LazyVolumes, 'isStranded'>
   readonly metrics: Metrics
+  readonly direct: DirectClients
 }
 
 /** What exists before this code is loaded. Call `update` when it changes. */
@@ -158,7 +159,7 @@ export class PrivatePorts implements Disposable {
     const perNode = Math.min(connectionsMax, Math.floor(openFilesHardMax() / 4))
     const perApp = Math.min(connectionsPerAppMax, Math.floor(perNode / 2))
     this.#clients = this.#resources.use(new Clients({ join }, clock, { perApp, perNode }))
-    this.#clients.register(deps.metrics)
+    this.#clients.register(deps.metrics, deps.direct)
     problems.add(() => [
       ...this.#listenerWarnings(),
       ...this.#containerWarnings(),
@@ -184,7 +185,8 @@ export class PrivatePorts implements Disposable {
   connectionsOf(fnId: string): number {
     const route = this.#routes.get(fnId)
     if (route === undefined) return 0
-    const own = this.#clients.countOf(route.app.name, fnId)
+    const relayed = this.#clients.countOf(route.app.name, fnId)
+    const own = this.#deps.direct.count(fnId).reduce((sum, { count }) => sum + count, relayed)
     return this.#watches.values().reduce((sum, watch) => sum + watch.connectionsOf(fnId), own)
   }
 

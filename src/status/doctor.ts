@@ -11,6 +11,7 @@ import type { Runner } from '../exec/runner.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
 import { describeAllGaps, type FirewallGaps } from '../model/firewall-gaps.ts'
+import type { DirectPathReport } from '../network/direct/direct-paths.ts'
 
 const memoryMbMin = 256
 /** The bit of CAP_LEASE; see capabilities(7). */
@@ -70,6 +71,22 @@ function firewallHint({ node, containers }: FirewallGaps): string {
   if (containers !== undefined)
     return 'run fnd directly on the machine of the Docker daemon, with a bridge network'
   return 'on the host, run modprobe -a nft_nat nft_chain_nat, and then restart fnd'
+}
+
+/** Empty unless a container on this node has a server that qualifies for the direct path. */
+export function directPathChecks({ isInUse, whyRelayed }: DirectPathReport): Check[] {
+  const name = 'direct path'
+  if (whyRelayed === undefined) {
+    const note = 'the kernel carries the connections between containers and their databases'
+    return isInUse ? [{ name, status: 'ok', note }] : []
+  }
+  const note =
+    'connections between containers and their databases go through fnd, which is slower and ' +
+    `ends them when it restarts (${whyRelayed.detail})`
+  const hint = whyRelayed.isRefused
+    ? 'use a kernel with CONFIG_INET_DIAG_DESTROY, run modprobe -a nft_nat nft_chain_nat tcp_diag, and then restart fnd'
+    : "put the containers on one Docker network, allow traffic within it (Docker's icc, and the host's FORWARD chain), and then restart fnd"
+  return [{ name, status: 'warn', note, hint }]
 }
 
 /** One check for each measure of the process driver, with a remedy for the weak ones. */

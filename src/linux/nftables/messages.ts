@@ -32,7 +32,7 @@ type TypeName = keyof typeof types
 export interface SetDefinition {
   readonly key: readonly TypeName[]
   /** Present for a map. */
-  readonly value?: TypeName
+  readonly value?: TypeName | readonly TypeName[]
 }
 
 export interface ChainDefinition {
@@ -52,7 +52,7 @@ export interface TableDefinition<SetName extends string = string> {
 export interface Element<SetName extends string = string> {
   readonly set: SetName
   readonly key: readonly Scalar[]
-  readonly value?: Scalar
+  readonly value?: Scalar | readonly Scalar[]
 }
 
 export interface Message {
@@ -97,25 +97,34 @@ function setMessage(
     [nft.NFTA_SET_TABLE, table],
     [nft.NFTA_SET_NAME, name],
     [nft.NFTA_SET_ID, id],
-    [nft.NFTA_SET_KEY_TYPE, key.reduce((all, type) => (all << typeIdBits) | types[type].id, 0)],
+    [nft.NFTA_SET_KEY_TYPE, typeIdOf(key)],
     [nft.NFTA_SET_KEY_LEN, key.length * 4],
-    [nft.NFTA_SET_USERDATA, byteOrdersOf(key.length === 1 ? key[0] : undefined, value)],
+    [nft.NFTA_SET_USERDATA, byteOrdersOf(key, [value ?? []].flat())],
   ]
   if (value !== undefined) {
     attributes.push(
       [nft.NFTA_SET_FLAGS, nft.NFT_SET_MAP],
-      [nft.NFTA_SET_DATA_TYPE, types[value].id],
-      [nft.NFTA_SET_DATA_LEN, types[value].bytes],
+      [nft.NFTA_SET_DATA_TYPE, typeIdOf([value].flat())],
+      [nft.NFTA_SET_DATA_LEN, typeof value === 'string' ? types[value].bytes : value.length * 4],
     )
   }
   return { type: nft.NFT_MSG_NEWSET, attributes }
 }
 
+function typeIdOf(parts: readonly TypeName[]): number {
+  return parts.reduce((all, type) => (all << typeIdBits) | types[type].id, 0)
+}
+
+function concatenate(parts: readonly TypeName[], values: readonly Scalar[]): Buffer {
+  return Buffer.concat(parts.map((type, at) => padded(types[type].encode(values[at] ?? 0))))
+}
+
 /** Tells `nft` which of the key and the value it must print in the host's byte order. */
-function byteOrdersOf(...keyAndValue: (TypeName | undefined)[]): Uint8Array {
+function byteOrdersOf(...keyAndValue: (readonly TypeName[])[]): Uint8Array {
   const [hostOrder, networkOrder] = [1, 2]
-  const records = keyAndValue.flatMap((type, recordType) => {
-    const order = type && types[type].encode === wordBytes ? hostOrder : networkOrder
+  const records = keyAndValue.flatMap(([type, ...others], recordType) => {
+    const isWord = type !== undefined && others.length === 0 && types[type].encode === wordBytes
+    const order = isWord ? hostOrder : networkOrder
     return [recordType, 4, ...wordBytes(order)]
   })
   return Uint8Array.from(records)
@@ -142,10 +151,13 @@ export function elementMessage<SetName extends string>(
   { set, key, value = 0 }: Element<SetName>,
 ): Message {
   const definition = table.sets[set]
-  const parts = definition.key.map((type, at) => padded(types[type].encode(key[at] ?? 0)))
-  const element: Attribute[] = [[nft.NFTA_SET_ELEM_KEY, dataOf(Buffer.concat(parts))]]
+  const element: Attribute[] = [[nft.NFTA_SET_ELEM_KEY, dataOf(concatenate(definition.key, key))]]
   if (action === 'add' && definition.value !== undefined) {
-    element.push([nft.NFTA_SET_ELEM_DATA, dataOf(types[definition.value].encode(value))])
+    const { value: type } = definition
+    const bytes = concatenate([type].flat(), [value].flat())
+    // Only the parts of a concatenation are padded.
+    const data = typeof type === 'string' ? bytes.subarray(0, types[type].bytes) : bytes
+    element.push([nft.NFTA_SET_ELEM_DATA, dataOf(data)])
   }
   return message(
     action === 'add' ? nft.NFT_MSG_NEWSETELEM : nft.NFT_MSG_DELSETELEM,

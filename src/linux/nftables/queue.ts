@@ -10,11 +10,11 @@ import {
   SOL_NETLINK,
   SOL_SOCKET,
 } from '../constants.ts'
+import { openNetlink, request } from '../netlink.ts'
 import { mustSyscall, syscall } from '../syscall.ts'
 import { type Attribute, decodeAttributes } from './attributes.ts'
 import * as nft from './constants.ts'
 import { frame, frameHeaderBytes } from './messages.ts'
-import { openNetfilter, request } from './socket.ts'
 
 export interface QueuedPacket {
   readonly destination: Address
@@ -40,7 +40,7 @@ export class PacketQueue implements Disposable {
   /** Creates it in the calling thread's network namespace. Throws `SyscallError`. */
   constructor(onPacket: (packet: QueuedPacket) => void) {
     using resources = new DisposableStack()
-    const fd = resources.adopt(openNetfilter(), closeSync)
+    const fd = resources.adopt(openNetlink(nft.NETLINK_NETFILTER), closeSync)
     this.#fd = fd
     // An overflow would otherwise be an error of the socket, at which Bun closes it.
     mustSyscall('setsockopt', fd, SOL_NETLINK, nft.NETLINK_NO_ENOBUFS, Int32Array.of(1), 4)

@@ -90,6 +90,14 @@ export const targets = {
     [nft.NFTA_NAT_FAMILY, nft.NFPROTO_IPV4],
     [nft.NFTA_NAT_REG_PROTO_MIN, first],
   ),
+  /** The same for an address and a port. */
+  natDestination: expression(
+    'nat',
+    [nft.NFTA_NAT_TYPE, nft.NFT_NAT_DNAT],
+    [nft.NFTA_NAT_FAMILY, nft.NFPROTO_IPV4],
+    [nft.NFTA_NAT_REG_ADDR_MIN, first],
+    [nft.NFTA_NAT_REG_PROTO_MIN, first + 1],
+  ),
 }
 
 function compare(operator: number, value: Uint8Array): Expression {

@@ -1,5 +1,7 @@
 /** An nftables table with fixed rules, whose sets change. Each change is synchronous. */
 import { close } from 'node:fs'
+import { openNetlink, request } from '../netlink.ts'
+import { NETLINK_NETFILTER } from './constants.ts'
 import {
   type Element,
   elementMessage,
@@ -8,7 +10,6 @@ import {
   type TableDefinition,
   tableMessages,
 } from './messages.ts'
-import { openNetfilter, request } from './socket.ts'
 
 export class Table<SetName extends string> implements Disposable {
   readonly #definition: TableDefinition<SetName>
@@ -22,7 +23,7 @@ export class Table<SetName extends string> implements Disposable {
   /** Creates it in the calling thread's network namespace. Throws `SyscallError`. */
   constructor(definition: TableDefinition<SetName>) {
     this.#definition = definition
-    this.#fd = openNetfilter()
+    this.#fd = openNetlink(NETLINK_NETFILTER)
     try {
       this.#commit(tableMessages(definition))
     } catch (cause) {

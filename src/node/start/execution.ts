@@ -86,7 +86,8 @@ export function openPlacement(
   const networks = afterInstances.use(
     openNetworks({ config, log, cluster, exec, ports, accessLog, serviceHandler }),
   )
-  ports.start({ config, cluster, exec, balancer: balancing.balancer, volumes, metrics })
+  const { direct } = networks
+  ports.start({ config, cluster, exec, balancer: balancing.balancer, volumes, metrics, direct })
   const catchUp = new NodeCatchUp(cluster, balancing)
   const { drainMs } = config.limits
   const lifecycle = new NodeLifecycle({

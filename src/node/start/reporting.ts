@@ -32,6 +32,7 @@ export function openReporting(opening: AsyncDisposableStack, node: Workloads): R
     processes,
     addresses,
     firewall: networks.firewall,
+    direct: networks.direct,
   })
   metrics.watch(metricSources({ cluster, exec, disk: status.disk, scale, balancing }))
   lifecycle.addReadyCheck(() => cluster.wipe.readyChecks())

@@ -157,6 +157,9 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
     isDraining,
     nextNodeOf: route => balancing.balancer.placeQueued(route, []),
   })
-  exec.instanceWatch.onEvent = event => services.record(event)
+  exec.instanceWatch.onEvent = event => {
+    services.record(event)
+    node.networks.onInstanceEvent(event)
+  }
   return { ...node, queries, collector, processes, oneOffs, survivors, services }
 }

@@ -11,9 +11,10 @@ import type { DiskSpace } from '../../health/disk.ts'
 import type { MetricSources, RaftPeerStats, RaftStats } from '../../metrics/sources.ts'
 import { describeTcpPorts } from '../../model/private-ports.ts'
 import { holdsState } from '../../model/services/stateful.ts'
+import type { DirectPaths } from '../../network/direct/direct-paths.ts'
 import type { Firewall } from '../../network/firewall.ts'
 import type { Processes } from '../../processes/open.ts'
-import { doctorChecks, firewallCheck } from '../../status/doctor.ts'
+import { doctorChecks, directPathChecks, firewallCheck } from '../../status/doctor.ts'
 import type { Scale } from '../../status/scale.ts'
 import type { Store } from '../../store/replica.ts'
 import type { FnRuntime } from '../../wire/functions.ts'
@@ -37,6 +38,7 @@ export interface ReportDeps {
   readonly redis: RedisNode
   readonly addresses: OpenAddresses
   readonly firewall: Firewall
+  readonly direct: Pick<DirectPaths, 'report'>
 }
 
 const mib = 1024 * 1024
@@ -52,7 +54,8 @@ export function makeReports(deps: ReportDeps): NodeReports {
         status.checkHost(),
         doctorChecks(config, exec, deps.addresses),
       ])
-      return { checks: [...groups.flat(), firewallCheck(deps.firewall.gaps())] }
+      const network = [firewallCheck(deps.firewall.gaps()), ...directPathChecks(deps.direct.report())]
+      return { checks: [...groups.flat(), ...network] }
     },
   }
 }

@@ -1,0 +1,25 @@
+/** Changes the routes of the calling thread's network namespace. */
+import { closeSync } from 'node:fs'
+import * as kernel from './constants.ts'
+import { encodeRequest, openNetlink, request } from './netlink.ts'
+import { encodeAttributes } from './nftables/attributes.ts'
+import { addressBytes, wordBytes } from './nftables/messages.ts'
+
+/** Does `ip route replace local DESTINATION dev lo src SOURCE`. Throws `SyscallError`. */
+export function setLoopbackSource(destination: string, source: string): void {
+  const body = Buffer.concat([
+    // A `struct rtmsg` for a single address.
+    Uint8Array.of(kernel.AF_INET, 32, 0, 0),
+    Uint8Array.of(kernel.RT_TABLE_LOCAL, kernel.RTPROT_STATIC, kernel.RT_SCOPE_HOST),
+    Uint8Array.of(kernel.RTN_LOCAL, 0, 0, 0, 0),
+    encodeAttributes([
+      [kernel.RTA_DST, addressBytes(destination)],
+      [kernel.RTA_OIF, wordBytes(kernel.LOOPBACK_IFINDEX)],
+      [kernel.RTA_PREFSRC, addressBytes(source)],
+    ]),
+  ])
+  const flags = kernel.NLM_F_ACK | kernel.NLM_F_CREATE | kernel.NLM_F_REPLACE
+  using resources = new DisposableStack()
+  const fd = resources.adopt(openNetlink(kernel.NETLINK_ROUTE), closeSync)
+  request(fd, 'rtnetlink', encodeRequest(kernel.RTM_NEWROUTE, flags, body))
+}

@@ -1,0 +1,230 @@
+/**
+ * Lets the kernel carry the connections from a container to a server with a volume on this node.
+ *
+ * This class follows the containers and the ready instances of each app. `choice.ts` decides which
+ * connections are direct, `app-paths.ts` writes the rules, and `open-connections.ts` does what the
+ * relay would do for a connection whose server stops.
+ */
+import { contain } from '../../base/faults.ts'
+import { sleep } from '../../base/time/wait.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
+import type { FnSpec, StartSpec, TcpPorts } from '../../exec/driver.ts'
+import type { ContainerNetwork } from '../../exec/network.ts'
+import type { ExecParts } from '../../exec/parts.ts'
+import { mountsVolume } from '../../model/volume-settings.ts'
+import { privateAddressOf, tcpPortsOfRoute } from '../../model/private-ports.ts'
+import { replicaGroupOf } from '../../model/services/replica-groups.ts'
+import { movesWhenNodeIsAway } from '../../model/services/stateful.ts'
+import type { FnRoute } from '../../store/state/state.ts'
+import type { ServiceNames } from '../service-names.ts'
+import { type AppContainer, AppPaths, type Destination, type Obstacle } from './app-paths.ts'
+import { OpenConnections } from './open-connections.ts'
+
+export interface DirectPathsDeps {
+  readonly cluster: ClusterParts
+  readonly exec: ExecParts
+  readonly names: Pick<ServiceNames, 'namesOf' | 'servicesOf'>
+  /** Asks for another `update` of an app. */
+  readonly onOutdated: (appId: string) => void
+  /** Asks for a later `update` of all apps. */
+  readonly onFailure: () => void
+}
+
+export interface DirectPathReport {
+  readonly isInUse: boolean
+  readonly whyRelayed: Obstacle | undefined
+}
+
+interface App {
+  readonly id: string
+  readonly paths: AppPaths
+  readonly connections: OpenConnections
+  /** The containers of instances with a volume and private ports, ready or not. */
+  readonly servers: Map<AppContainer, Server>
+}
+
+interface Server {
+  readonly spec: StartSpec
+  /** The ports that clients have used, if it has `any-port`. */
+  readonly usedPorts: Set<number>
+  hasBeenReady: boolean
+}
+
+/** Further ports of a server use the relay. */
+const usedPortsMax = 64
+const adoptionPollMs = 100
+const unit = { operation: 'updating the direct paths of an app' }
+
+function mayServe({ volume, service }: FnSpec): boolean {
+  return volume !== undefined && (service?.opensAnyPort === true || service?.tcpPorts !== undefined)
+}
+
+export class DirectPaths implements Disposable {
+  readonly #deps: DirectPathsDeps
+  /** By id. */
+  readonly #apps = new Map<string, App>()
+
+  constructor(deps: DirectPathsDeps) {
+    this.#deps = deps
+  }
+
+  /** Call it after the container has got its firewall and its names. */
+  addContainer(spec: StartSpec, network: ContainerNetwork): Disposable | undefined {
+    const { appId, fnId, purpose } = spec
+    if (network.address === undefined) return undefined
+    const container: AppContainer = { fnId, network, address: network.address }
+    const app = this.#apps.get(appId) ?? this.#addApp(appId)
+    app.paths.add(container)
+    if (purpose === 'instance' && mayServe(spec))
+      app.servers.set(container, { spec, usedPorts: new Set(), hasBeenReady: false })
+    contain(unit, () => this.update(appId))
+    if (spec.isService) contain(unit, () => this.#checkInherited(app, container))
+    return { [Symbol.dispose]: () => contain(unit, () => this.#remove(app, container)) }
+  }
+
+  /** Adds a port of a service with `any-port`, while the first connection to it waits. */
+  addPort(appId: string, { fnId, port }: { fnId: string; port: number }): void {
+    for (const { spec, usedPorts, hasBeenReady } of this.#apps.get(appId)?.servers.values() ?? []) {
+      if (spec.fnId !== fnId || !hasBeenReady) continue
+      if (usedPorts.has(port) || usedPorts.size >= usedPortsMax) continue
+      usedPorts.add(port)
+      contain(unit, () => this.update(appId))
+    }
+  }
+
+  update(appId: string): void {
+    const app = this.#apps.get(appId)
+    if (app === undefined || (app.servers.size === 0 && !app.paths.isInUse)) return
+    try {
+      app.paths.update(this.#destinationsOf(appId, app))
+    } catch (cause) {
+      // The status reports the fault meanwhile.
+      this.#deps.onFailure()
+      throw cause
+    }
+  }
+
+  /** Counts the open connections to each server, or to those of one function. */
+  count(fnId?: string): { appName: string; count: number }[] {
+    return [...this.#apps.values()].flatMap(({ servers, connections }) =>
+      [...servers]
+        .filter(([, { spec }]) => fnId === undefined || spec.fnId === fnId)
+        .map(([server, { spec }]) => ({
+          appName: spec.appName,
+          count: connections.countAt(server),
+        })),
+    )
+  }
+
+  report(): DirectPathReport {
+    const all = Array.from(this.#apps.values(), ({ paths }) => paths)
+    return {
+      isInUse: all.some(({ isInUse }) => isInUse),
+      whyRelayed: all.map(({ whyRelayed }) => whyRelayed).find(Boolean),
+    }
+  }
+
+  /** Open connections go on, for the containers that outlive fnd. */
+  [Symbol.dispose](): void {
+    for (const { paths } of this.#apps.values()) paths[Symbol.dispose]()
+    this.#apps.clear()
+  }
+
+  #addApp(appId: string): App {
+    const { cluster, onOutdated } = this.#deps
+    const paths = new AppPaths({ clock: cluster.clock, onOutdated: () => onOutdated(appId) })
+    const connections = new OpenConnections(() => paths.containers)
+    const app: App = { id: appId, paths, connections, servers: new Map() }
+    this.#apps.set(appId, app)
+    return app
+  }
+
+  /** The rules go at once, because the container's address is about to be free. */
+  async #remove(app: App, container: AppContainer): Promise<void> {
+    const { id: appId, paths, servers, connections } = app
+    const wasServer = servers.delete(container)
+    paths.remove(container)
+    if (paths.containers.length === 0) return void this.#apps.delete(appId)
+    if (wasServer) contain(unit, () => this.update(appId))
+    for (const server of servers.keys()) connections.abortFrom(container.address, server)
+    if (wasServer) await this.#abortOrphans(app, paths.containers)
+  }
+
+  /** The server of a container that has outlived fnd may have gone meanwhile. */
+  async #checkInherited(app: App, client: AppContainer): Promise<void> {
+    if (app.connections.hasAny(client)) await this.#abortOrphans(app, [client])
+  }
+
+  async #abortOrphans(app: App, clients: readonly AppContainer[]): Promise<void> {
+    // The connections of a server that fnd has yet to adopt would look like orphans.
+    while (app.paths.containers.length > 0 && this.#isAdopting(app))
+      await sleep(this.#deps.cluster.clock, adoptionPollMs)
+    await app.connections.abortOrphans(clients, () => [...app.servers.keys()])
+  }
+
+  #isAdopting({ id, servers }: App): boolean {
+    const { cluster, exec } = this.#deps
+    const waiting = exec.docker.driver.survivors.list().filter(one => one.mountsVolume)
+    const fnIds = cluster.store.routes.fnsOfApp(id).map(({ fn }) => fn.id)
+    if (waiting.some(({ label }) => fnIds.includes(label?.fnId ?? ''))) return true
+    // A start takes its container off that list a moment before it adds it here.
+    const added = Array.from(servers.values(), ({ spec }) => spec.progress)
+    return exec.starter
+      .underWay()
+      .some(start => start.spec.appId === id && mayServe(start.spec) && !added.includes(start))
+  }
+
+  #destinationsOf(appId: string, app: App): Destination[] {
+    const { cluster, names } = this.#deps
+    const services = names.servicesOf(appId)
+    const named = names.namesOf(appId).map(({ name, host, ports }): Destination => {
+      const target = this.#targetOf(app, services.get(name))
+      const declared = ports.flatMap(({ port, protocol }) => (protocol === 'tcp' ? port : []))
+      const used = target.ready.flatMap(one => [...((one && app.servers.get(one))?.usedPorts ?? [])])
+      const all = [...new Set([...declared, ...used])]
+      return { ...target, host, ports: all.map(port => ({ from: port, to: port })) }
+    })
+    const addressed = cluster.store.routes.fnsOfApp(appId).flatMap(route =>
+      tcpPortsOfRoute(route).map((to): Destination => {
+        const { host, port } = privateAddressOf(appId, { fnName: route.fn.name, port: to })
+        return { ...this.#targetOf(app, route), host, ports: [{ from: port, to }] }
+      }),
+    )
+    return [...named, ...addressed]
+  }
+
+  #targetOf(app: App, route: FnRoute | undefined): Pick<Destination, 'service' | 'ready'> {
+    if (route === undefined) return { service: undefined, ready: [] }
+    const siblings = this.#deps.cluster.store.routes.fnsOfApp(app.id)
+    const service = {
+      hasVolume: mountsVolume(route.fn.annotations),
+      failsOver: movesWhenNodeIsAway(route, false, siblings),
+    }
+    return { service, ready: this.#readyOf(app, route) }
+  }
+
+  #readyOf(app: App, route: FnRoute): Destination['ready'] {
+    const { runner, invocations } = this.#deps.exec
+    const own = [...app.servers].filter(([, { spec }]) => spec.fnId === route.fn.id)
+    // Asking for the spec of a service that does not run here would define it.
+    if (own.length === 0) return []
+    return runner.allTcpPortsOf(invocations.specOf(route).key).map(tcp => {
+      const found = own.findLast(([{ address }]) => address === tcp.boundAddressOf(1)?.host)
+      if (found?.[1].hasBeenReady === false) this.#followStop(app, ...found, tcp)
+      return found?.[0]
+    })
+  }
+
+  #followStop(app: App, container: AppContainer, server: Server, { stopping }: TcpPorts): void {
+    const { cluster, exec } = this.#deps
+    const { appId, fnId, key } = server.spec
+    server.hasBeenReady = true
+    stopping.addEventListener('abort', () => {
+      contain(unit, () => this.update(appId))
+      // A primary that stops sends its last changes to the other members, and hands over.
+      if (replicaGroupOf(cluster.store.routes.fnById(fnId)?.fn.annotations) !== undefined) return
+      const pids = exec.runner.instancesOf(key).map(({ pid }) => pid)
+      contain(unit, () => app.connections.finish(container, pids))
+    })
+  }
+}

@@ -1,0 +1,96 @@
+/** What a container's network needs to be the client or the server of direct connections. */
+import { randomInt } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
+import type { Address } from '../../base/parse/address.ts'
+import type { ContainerNetwork } from '../../exec/network.ts'
+import { isSystemError } from '../../linux/errors.ts'
+import type { Element } from '../../linux/nftables/messages.ts'
+import { Table } from '../../linux/nftables/table.ts'
+import { setLoopbackSource } from '../../linux/routes.ts'
+import { sourceAddressFor } from '../host-routes.ts'
+import { type DirectSet, directTable, lastingTable } from './rules.ts'
+
+export interface Redirection {
+  /** What the client connects to. */
+  readonly from: Address
+  /** An entry of the server. */
+  readonly to: Address
+}
+
+/** Linux gives these to no socket that asks for a free port. */
+const entryPorts = { min: 61_000, end: 65_536 }
+const liberalTracking = '/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal'
+
+/** The constructor and all methods throw `SyscallError`. */
+export class PathEnd implements Disposable {
+  readonly address: string
+  readonly network: ContainerNetwork
+  readonly #table: Table<DirectSet>
+  /** By the port on which the server listens. */
+  readonly #entries = new Map<number, Address>()
+  readonly #routed = new Set<string>()
+
+  constructor(network: ContainerNetwork, address: string) {
+    this.network = network
+    this.address = address
+    const host = sourceAddressFor(address)
+    this.#table = network.enter(() => {
+      new Table(lastingTable)[Symbol.dispose]()
+      trackLiberally()
+      return new Table(directTable(address, host))
+    })
+  }
+
+  /**
+   * Returns where clients reach a port of this container. The entry's port is random and exists
+   * only here, so a container that gets the same address later refuses the connection.
+   */
+  openEntry(port: number): Address {
+    const known = this.#entries.get(port)
+    if (known !== undefined) return known
+    const entry = { host: this.address, port: randomInt(entryPorts.min, entryPorts.end) }
+    if (this.#entries.values().some(one => one.port === entry.port)) return this.openEntry(port)
+    this.#table.assign(entry, [{ set: 'from_entry', key: [entry.host, entry.port], value: port }])
+    this.#entries.set(port, entry)
+    return entry
+  }
+
+  closeEntry(port: number): void {
+    const entry = this.#entries.get(port)
+    if (entry !== undefined) this.#table.assign(entry, [])
+    this.#entries.delete(port)
+  }
+
+  /** Makes the container connect to a loopback address from its own address, from now on. */
+  route(host: string): void {
+    if (this.#routed.has(host)) return
+    this.network.enter(() => setLoopbackSource(host, this.address))
+    this.#routed.add(host)
+  }
+
+  /** Replaces the redirections of `holder`. Open connections keep theirs. */
+  redirect(holder: object, redirections: readonly Redirection[]): void {
+    const elements = redirections.map(
+      ({ from, to }): Element<DirectSet> => ({
+        set: 'to_server',
+        key: [from.host, from.port],
+        value: [to.host, to.port],
+      }),
+    )
+    this.#table.assign(holder, elements)
+  }
+
+  [Symbol.dispose](): void {
+    this.#table[Symbol.dispose]()
+  }
+}
+
+/** Older kernels do not translate a packet outside the TCP window, which then causes a reset. */
+function trackLiberally(): void {
+  try {
+    writeFileSync(liberalTracking, '1')
+  } catch (cause) {
+    // With a read-only /proc/sys, the path is as reliable as a port that Docker publishes.
+    if (!isSystemError(cause)) throw cause
+  }
+}
