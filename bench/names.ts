@@ -8,6 +8,7 @@ export const benchmarks: Readonly<Record<string, string>> = {
   database: 'snapshots of a large PostgreSQL, on ext4 and on Btrfs',
   density: 'how many apps fit into a small machine',
   deploy: 'deploys and starts of a large directory',
+  direct: 'queries between two containers, against plain Docker',
   failover: 'the pause after the loss of the leader, against etcd',
   flush: 'the ways to flush a write to the disk',
   forward: 'calls that are forwarded to another node',

@@ -481,7 +481,7 @@ const optional = {
     type: 'gauge',
     help: "Clients of each app's private ports on this node",
     labels: ['app'],
-    note: 'It includes those that wait.',
+    note: 'It includes those that wait, and those on the direct path.',
   },
   fnd_tcp_refused_total: {
     type: 'counter',

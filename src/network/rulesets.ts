@@ -167,7 +167,11 @@ export function hostTable(
     ...names.chains,
     early_output: {
       hook: earlyOutput,
-      rules: [[isSyn, jump('label_connection')], [isUdp, isIpv4, labelByAddress], ...names.requests],
+      rules: [
+        [isSyn, jump('label_connection')],
+        [isUdp, isIpv4, labelByAddress],
+        ...names.requests,
+      ],
     },
     label_connection: {
       rules: [

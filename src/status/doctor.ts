@@ -83,10 +83,10 @@ export function directPathChecks({ isInUse, whyRelayed }: DirectPathReport): Che
   const note =
     'connections between containers and their databases go through fnd, which is slower and ' +
     `ends them when it restarts (${whyRelayed.detail})`
-  const hint = whyRelayed.isRefused
-    ? 'use a kernel with CONFIG_INET_DIAG_DESTROY, run modprobe -a nft_nat nft_chain_nat tcp_diag, and then restart fnd'
-    : "put the containers on one Docker network, allow traffic within it (Docker's icc, and the host's FORWARD chain), and then restart fnd"
-  return [{ name, status: 'warn', note, hint }]
+  const remedy = whyRelayed.isRefused
+    ? 'use a kernel with CONFIG_INET_DIAG_DESTROY, run modprobe -a nft_nat nft_chain_nat tcp_diag'
+    : "use one Docker network, let Docker's icc and the host's FORWARD chain pass its traffic"
+  return [{ name, status: 'warn', note, hint: `${remedy}, and then restart fnd` }]
 }
 
 /** One check for each measure of the process driver, with a remedy for the weak ones. */

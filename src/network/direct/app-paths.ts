@@ -55,7 +55,7 @@ interface Client {
 
 /** The link of a new container can take a second to come up. After that, a failure is reported. */
 const retriesMs = [20, 200, 1500]
-const unreachable : Obstacle = { isRefused: false, detail: 'containers do not reach each other' }
+const unreachable: Obstacle = { isRefused: false, detail: 'containers do not reach each other' }
 
 export class AppPaths implements Disposable {
   readonly #deps: AppPathsDeps
@@ -141,7 +141,10 @@ export class AppPaths implements Disposable {
       if (!isReachable) this.#repeatLater(trial)
     } catch (cause) {
       if (!isLasting(cause)) throw cause
-      const whyNot = { isRefused: true, detail: `the kernel refuses the direct path; ${cause.message}` }
+      const whyNot = {
+        isRefused: true,
+        detail: `the kernel refuses the direct path; ${cause.message}`,
+      }
       trials.set(server, { whyNot, round: retriesMs.length, isDue: false })
     }
   }

@@ -19,7 +19,7 @@ export interface ReadyInstance {
 export type Path = 'direct' | 'relay' | 'trial'
 
 export function choosePath({ service, ready }: PathFacts): Path {
-  // The relay finds a group's primary, and lets requests finish before a replaceable instance stops.
+  // The relay finds a group's primary, and lets requests finish before a stop without a volume.
   if (service === undefined || !service.hasVolume) return 'relay'
   // Another node takes over if fnd is down. Writes to the old container would then be lost.
   if (service.failsOver) return 'relay'

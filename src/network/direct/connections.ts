@@ -1,14 +1,9 @@
 /** Finds the direct connections among the sockets of containers. Pure. */
 import { formatAddress } from '../../base/parse/address.ts'
-import {
-  TCP_ESTABLISHED,
-  TCP_FIN_WAIT1,
-  TCP_FIN_WAIT2,
-  TCP_LISTEN,
-} from '../../linux/constants.ts'
+import { TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_FIN_WAIT2, TCP_LISTEN } from '../../linux/constants.ts'
 import type { TcpSocket } from '../../linux/tcp-sockets.ts'
 
-/** In the other states, a socket has got its peer's FIN, or is connecting and may be waiting for fnd. */
+/** In the other states, a socket has got its peer's FIN, or may be waiting for a port to open. */
 const receivingStates = [TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_FIN_WAIT2]
 
 /** Returns the sockets of a server on which it still receives from one of these addresses. */

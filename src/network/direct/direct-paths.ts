@@ -146,7 +146,9 @@ export class DirectPaths implements Disposable {
     paths.remove(container)
     if (paths.containers.length === 0) return void this.#apps.delete(appId)
     if (wasServer) contain(unit, () => this.update(appId))
-    for (const server of servers.keys()) connections.abortFrom(container.address, server)
+    // A container without a holder loses its address at its exit, so another may have that by now.
+    if (!paths.containers.some(({ address }) => address === container.address))
+      for (const server of servers.keys()) connections.abortFrom(container.address, server)
     if (wasServer) await this.#abortOrphans(app, paths.containers)
   }
 
@@ -180,7 +182,9 @@ export class DirectPaths implements Disposable {
     const named = names.namesOf(appId).map(({ name, host, ports }): Destination => {
       const target = this.#targetOf(app, services.get(name))
       const declared = ports.flatMap(({ port, protocol }) => (protocol === 'tcp' ? port : []))
-      const used = target.ready.flatMap(one => [...((one && app.servers.get(one))?.usedPorts ?? [])])
+      const used = target.ready.flatMap(one => [
+        ...((one && app.servers.get(one))?.usedPorts ?? []),
+      ])
       const all = [...new Set([...declared, ...used])]
       return { ...target, host, ports: all.map(port => ({ from: port, to: port })) }
     })

@@ -1,4 +1,4 @@
-/** Ends what a stopping server receives, because many servers wait until their clients have left. */
+/** Ends what a stopping server receives, because many wait until their clients have left. */
 import { closeSync, fstatSync } from 'node:fs'
 import { readdir, readlink } from 'node:fs/promises'
 import { SHUT_RD } from '../../linux/constants.ts'

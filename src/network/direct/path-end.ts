@@ -26,6 +26,7 @@ export class PathEnd implements Disposable {
   readonly address: string
   readonly network: ContainerNetwork
   readonly #table: Table<DirectSet>
+  readonly #resources: DisposableStack
   /** By the port on which the server listens. */
   readonly #entries = new Map<number, Address>()
   readonly #routed = new Set<string>()
@@ -34,11 +35,11 @@ export class PathEnd implements Disposable {
     this.network = network
     this.address = address
     const host = sourceAddressFor(address)
-    this.#table = network.enter(() => {
-      new Table(lastingTable)[Symbol.dispose]()
-      trackLiberally()
-      return new Table(directTable(address, host))
-    })
+    using resources = new DisposableStack()
+    resources.use(network.enter(() => new Table(lastingTable)))
+    this.#table = resources.use(network.enter(() => new Table(directTable(address, host))))
+    network.enter(trackLiberally)
+    this.#resources = resources.move()
   }
 
   /**
@@ -81,7 +82,7 @@ export class PathEnd implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#table[Symbol.dispose]()
+    this.#resources.dispose()
   }
 }
 

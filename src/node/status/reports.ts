@@ -54,7 +54,10 @@ export function makeReports(deps: ReportDeps): NodeReports {
         status.checkHost(),
         doctorChecks(config, exec, deps.addresses),
       ])
-      const network = [firewallCheck(deps.firewall.gaps()), ...directPathChecks(deps.direct.report())]
+      const network = [
+        firewallCheck(deps.firewall.gaps()),
+        ...directPathChecks(deps.direct.report()),
+      ]
       return { checks: [...groups.flat(), ...network] }
     },
   }

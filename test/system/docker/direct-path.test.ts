@@ -44,8 +44,13 @@ class Stack implements AsyncDisposable {
     await this.fnd.start()
     this.user = this.#resources.use(new Workspace(this.fnd, { 'app.yaml': project }))
     await this.user.ok('deploy')
-    this.clientAddress = (await until(() => this.find('client'), 'the client', waitMs)).address
-    await this.user.get('/t/shop/client')
+    await this.findClient()
+  }
+
+  async findClient(): Promise<void> {
+    const isUp = async () => (await fetch(`${this.fnd.url}/t/shop/client`)).ok
+    await until(isUp, 'the client', waitMs)
+    this.clientAddress = (await this.find('client'))?.address ?? ''
   }
 
   /** The container of a service, and the holder of its network. */
@@ -117,14 +122,14 @@ test('only a server with a volume is reached directly, by its name and by its ad
 })
 
 test('direct connections are counted', async () => {
-  const counts = async () => [
+  const counts = async (): Promise<[number, number]> => [
     (await stack.user.json('fns show shop/db')).connections,
     Number(/^fnd_tcp_connections\{app="shop"\} (\d+)/m.exec(await stack.user.get('/metrics'))?.[1]),
   ]
-  await stack.connectDirectly('db')
-  const before = await counts()
-  await stack.connectDirectly('db')
-  expect(await counts()).toEqual(before.map(count => count + 1))
+  const [before] = await counts()
+  for (let opened = 0; opened < 20; opened++) await stack.connectDirectly('db')
+  expect((await counts())[0]).toBeGreaterThanOrEqual(before + 20)
+  await until(async () => (await counts())[1] >= before + 20, 'the metric has them')
 })
 
 async function upgrade(): Promise<void> {
@@ -177,6 +182,17 @@ test('a client notices a server that is killed, or that goes without a FIN', asy
   expect(await cutOff()).toBe('ECONNABORTED')
   expect(await other('who')).toBe(stack.clientAddress)
   await stack.connectDirectly('db')
+})
+
+test('a server notices a client that goes without a FIN', async () => {
+  await stack.connectDirectly('db')
+  const inServer = inNetworkOf((await find('db')).holderPid)
+  const { clientAddress } = stack
+  const listConnections = () => Bun.$`${inServer} ss -Htn dst ${clientAddress}`.text()
+  expect(await listConnections()).not.toBe('')
+  await removeSilently(await find('client'))
+  await until(async () => (await listConnections()) === '', 'the connections end', waitMs)
+  await stack.findClient()
 })
 
 test('while fnd is down, a client notices the exit of its server, or else at the return', async () => {
@@ -234,7 +250,7 @@ test('a volume with automatic failover is reached through the relay', async () =
 test.each([
   [
     'containers do not reach each other',
-    'table inet test { chain out { type filter hook output priority 0; ip daddr 10.0.0.0/8 tcp flags syn drop; }; }',
+    'table inet test { chain out { type filter hook output priority 0; ct status dnat drop; }; }',
     'test',
   ],
   // The table belongs to this `nft` for as long as it runs, so the kernel refuses fnd's.

@@ -85,6 +85,7 @@ const recipes = {
       'bin/postgres',
       'bin/initdb',
       'bin/psql',
+      'bin/pgbench',
       'lib/amcheck.so',
       'lib/plpgsql.so',
       'lib/dict_snowball.so',
