@@ -98,6 +98,7 @@ export class AppNetworks implements Disposable {
     if (mayHaveFirewall) await this.names.settle(spec)
     // The container of a function listens on no port, so it can be added once it has started.
     const usesFirewall = () => spec.isService === true || this.names.servicesOf(spec.appId).size > 0
+    this.direct.expect(spec)
     const appNetwork: InstanceNetwork = {
       needsHolder: isContainer && (ports.hasPortsFor(spec) || (mayHaveFirewall && usesFirewall())),
       addProcess: uid => this.#appOf(spec)?.addProcess(uid),

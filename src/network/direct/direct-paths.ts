@@ -11,6 +11,7 @@ import type { ClusterParts } from '../../cluster/parts.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../../exec/driver.ts'
 import type { ContainerNetwork } from '../../exec/network.ts'
 import type { ExecParts } from '../../exec/parts.ts'
+import type { StartProgress } from '../../exec/readiness/progress.ts'
 import { mountsVolume } from '../../model/volume-settings.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../../model/private-ports.ts'
 import { replicaGroupOf } from '../../model/services/replica-groups.ts'
@@ -63,14 +64,24 @@ export class DirectPaths implements Disposable {
   readonly #deps: DirectPathsDeps
   /** By id. */
   readonly #apps = new Map<string, App>()
+  /** The starts that are about to adopt a server. */
+  readonly #adoptions = new WeakSet<StartProgress>()
 
   constructor(deps: DirectPathsDeps) {
     this.#deps = deps
   }
 
+  /** Notes a start, which takes a surviving container a moment before it adds that here. */
+  expect(spec: StartSpec): void {
+    const { survivors } = this.#deps.exec.docker.driver
+    if (spec.progress && mayServe(spec) && survivors.hasProcess(spec, 'web'))
+      this.#adoptions.add(spec.progress)
+  }
+
   /** Call it after the container has got its firewall and its names. */
   addContainer(spec: StartSpec, network: ContainerNetwork): Disposable | undefined {
     const { appId, fnId, purpose } = spec
+    if (spec.progress) this.#adoptions.delete(spec.progress)
     if (network.address === undefined) return undefined
     const container: AppContainer = { fnId, network, address: network.address }
     const app = this.#apps.get(appId) ?? this.#addApp(appId)
@@ -164,16 +175,14 @@ export class DirectPaths implements Disposable {
     await app.connections.abortOrphans(clients, () => [...app.servers.keys()])
   }
 
-  #isAdopting({ id, servers }: App): boolean {
+  #isAdopting({ id }: App): boolean {
     const { cluster, exec } = this.#deps
     const waiting = exec.docker.driver.survivors.list().filter(one => one.mountsVolume)
     const fnIds = cluster.store.routes.fnsOfApp(id).map(({ fn }) => fn.id)
     if (waiting.some(({ label }) => fnIds.includes(label?.fnId ?? ''))) return true
-    // A start takes its container off that list a moment before it adds it here.
-    const added = Array.from(servers.values(), ({ spec }) => spec.progress)
     return exec.starter
       .underWay()
-      .some(start => start.spec.appId === id && mayServe(start.spec) && !added.includes(start))
+      .some(start => start.spec.appId === id && this.#adoptions.has(start))
   }
 
   #destinationsOf(appId: string, app: App): Destination[] {

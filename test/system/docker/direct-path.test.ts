@@ -207,7 +207,7 @@ test('while fnd is down, a client notices the exit of its server, or else at the
   for (const name of ['db', 'any']) await stack.connectDirectly(name)
 })
 
-test.each([
+test.each<[string, () => unknown, () => unknown]>([
   ['is down', () => stack.fnd.stop('SIGKILL'), () => stack.fnd.start()],
   [
     'hangs',
