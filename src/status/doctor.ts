@@ -84,9 +84,9 @@ export function directPathChecks({ isInUse, whyRelayed }: DirectPathReport): Che
     'connections between containers and their databases go through fnd, which is slower and ' +
     `ends them when it restarts (${whyRelayed.detail})`
   const remedy = whyRelayed.isRefused
-    ? 'use a kernel with CONFIG_INET_DIAG_DESTROY, run modprobe -a nft_nat nft_chain_nat tcp_diag'
-    : "use one Docker network, let Docker's icc and the host's FORWARD chain pass its traffic"
-  return [{ name, status: 'warn', note, hint: `${remedy}, and then restart fnd` }]
+    ? 'use a kernel with CONFIG_INET_DIAG_DESTROY, and run modprobe -a nft_nat nft_chain_nat tcp_diag'
+    : "use one Docker network, and let Docker's icc and the host's FORWARD chain pass its traffic"
+  return [{ name, status: 'warn', note, hint: `${remedy}; fnd tries again every minute` }]
 }
 
 /** One check for each measure of the process driver, with a remedy for the weak ones. */

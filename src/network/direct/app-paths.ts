@@ -44,6 +44,7 @@ interface Trial {
   /** How many trials have failed before this one. */
   readonly round: number
   isDue: boolean
+  cancelRepeat?: () => void
 }
 
 interface Client {
@@ -55,6 +56,8 @@ interface Client {
 
 /** The link of a new container can take a second to come up. After that, a failure is reported. */
 const retriesMs = [20, 200, 1500]
+/** The operator may have removed the cause since. */
+const repeatMs = 60_000
 const unreachable: Obstacle = { isRefused: false, detail: 'containers do not reach each other' }
 
 export class AppPaths implements Disposable {
@@ -84,9 +87,14 @@ export class AppPaths implements Disposable {
   }
 
   remove(container: AppContainer): void {
-    this.#clients.get(container)?.end?.[Symbol.dispose]()
+    const client = this.#clients.get(container)
+    client?.end?.[Symbol.dispose]()
+    for (const trial of client?.trials.values() ?? []) trial.cancelRepeat?.()
     this.#clients.delete(container)
-    for (const { trials } of this.#clients.values()) trials.delete(container)
+    for (const { trials } of this.#clients.values()) {
+      trials.get(container)?.cancelRepeat?.()
+      trials.delete(container)
+    }
   }
 
   /** Throws `SyscallError`. The next update then does what is missing. */
@@ -134,28 +142,22 @@ export class AppPaths implements Disposable {
   #try(client: AppContainer, server: AppContainer): void {
     const { trials } = this.#clientOf(client)
     const round = (trials.get(server)?.round ?? -1) + 1
-    try {
-      const isReachable = tryPath(this.#endOf(client), this.#endOf(server))
-      const trial = { whyNot: isReachable ? undefined : unreachable, round, isDue: false }
-      trials.set(server, trial)
-      if (!isReachable) this.#repeatLater(trial)
-    } catch (cause) {
-      if (!isLasting(cause)) throw cause
-      const whyNot = {
-        isRefused: true,
-        detail: `the kernel refuses the direct path; ${cause.message}`,
-      }
-      trials.set(server, { whyNot, round: retriesMs.length, isDue: false })
-    }
-  }
-
-  #repeatLater(trial: Trial): void {
-    const delayMs = retriesMs[trial.round]
-    if (delayMs === undefined) return
-    this.#deps.clock.after(delayMs, () => {
+    const trial: Trial = { whyNot: this.#findObstacle(client, server), round, isDue: false }
+    trials.set(server, trial)
+    if (trial.whyNot === undefined) return
+    trial.cancelRepeat = this.#deps.clock.after(retriesMs[round] ?? repeatMs, () => {
       trial.isDue = true
       this.#deps.onOutdated()
     })
+  }
+
+  #findObstacle(client: AppContainer, server: AppContainer): Obstacle | undefined {
+    try {
+      return tryPath(this.#endOf(client), this.#endOf(server)) ? undefined : unreachable
+    } catch (cause) {
+      if (!isLasting(cause)) throw cause
+      return { isRefused: true, detail: `the kernel refuses the direct path; ${cause.message}` }
+    }
   }
 
   #endOf(container: AppContainer): PathEnd {
