@@ -22,7 +22,7 @@ export interface Destination extends Pick<PathFacts, 'service'> {
   readonly host: string
   /** The ports that clients use, each with that on which the server listens. */
   readonly ports: readonly { readonly from: number; readonly to: number }[]
-  /** The ready instances on this node. Undefined stands for one that is not among the containers. */
+  /** The ready instances on this node. Undefined stands for one without a known container. */
   readonly ready: readonly (AppContainer | undefined)[]
 }
 

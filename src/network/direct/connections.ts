@@ -18,7 +18,7 @@ export function acceptedFrom(
   )
 }
 
-/** Returns the sockets of the client at `address` that lead from its loopback to another network. */
+/** Returns the sockets of the client at `address` that lead from a name to another network. */
 export function directSocketsOf(sockets: readonly TcpSocket[], address: string): TcpSocket[] {
   const routed = sockets.filter(
     ({ state, local, remote }) =>

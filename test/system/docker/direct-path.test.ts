@@ -106,7 +106,7 @@ async function removeSilently({ container, holder }: Awaited<ReturnType<typeof f
   await holder.remove({ force: true }).catch(() => undefined)
 }
 
-test('only a server with a volume is reached directly, by its name and by its address', async () => {
+test('only a server with a volume is reached directly, by name and by address', async () => {
   const { clientAddress, daemon, user } = stack
   await stack.connectDirectly('db')
   await stack.connectDirectly('any')
@@ -195,7 +195,7 @@ test('a server notices a client that goes without a FIN', async () => {
   await stack.findClient()
 })
 
-test('while fnd is down, a client notices the exit of its server, or else at the return', async () => {
+test('a client notices an exit while fnd is down, and a silent one at its return', async () => {
   const [killed, cutOff] = [await stack.connectDirectly('any'), await stack.connectDirectly('db')]
   const [any, db] = [await find('any'), await find('db')]
   await stack.fnd.stop('SIGKILL')
