@@ -48,7 +48,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import { Activity } from './activity.ts'
 import { claimAddress } from './claim.ts'
-import { Clients, type Destination } from './clients.ts'
+import { Clients, type Destination, type DirectClients } from './clients.ts'
 import { Listeners, type PrivatePort } from './listeners.ts'
 import { LocalServers } from './local-servers.ts'
 import { OpenPorts, type PortState, portStates, type SettledState } from './open-ports.ts'
@@ -69,6 +69,7 @@ export interface PrivatePortsDeps {
   readonly volumes: Pick<LazyVolumes, 'isStranded'>
   readonly metrics: Metrics
   readonly addresses: OpenAddresses
+  readonly direct: DirectClients
 }
 
 /** What exists before this code is loaded. Call `update` when it changes. */
@@ -170,7 +171,7 @@ export class PrivatePorts implements Disposable {
     const perNode = Math.min(connectionsMax, Math.floor(openFilesHardMax() / 4))
     const perApp = Math.min(connectionsPerAppMax, Math.floor(perNode / 2))
     this.#clients = this.#resources.use(new Clients({ join }, clock, { perApp, perNode }))
-    this.#clients.register(deps.metrics)
+    this.#clients.register(deps.metrics, deps.direct)
     problems.add(() => [
       ...this.#listenerWarnings(),
       ...this.#containerWarnings(),
@@ -208,8 +209,9 @@ export class PrivatePorts implements Disposable {
   connectionsOf(fnId: string): number {
     const route = this.#routes.get(fnId)
     if (route === undefined) return 0
-    const own =
+    const relayed =
       this.#clients.countOf(route.app.name, fnId) + (this.#published?.connectionsOf(fnId) ?? 0)
+    const own = this.#deps.direct.count(fnId).reduce((sum, { count }) => sum + count, relayed)
     return this.#watches.values().reduce((sum, watch) => sum + watch.connectionsOf(fnId), own)
   }
 

@@ -87,7 +87,9 @@ export function openPlacement(
     openNetworks({ config, log, cluster, exec, ports, accessLog, serviceHandler }),
   )
   const { balancer } = balancing
-  ports.start({ config, cluster, exec, balancer, volumes, metrics, addresses: node.addresses })
+  const { direct } = networks
+  const { addresses } = node
+  ports.start({ config, cluster, exec, balancer, volumes, metrics, addresses, direct })
   const catchUp = new NodeCatchUp(cluster, balancing)
   const { drainMs } = config.limits
   const lifecycle = new NodeLifecycle({
