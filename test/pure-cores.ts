@@ -19,6 +19,7 @@ export const coreFiles = [
   /^src\/processes\/(deploy-lock|moves)\/decide\.ts$/,
   /^src\/(rollout|volumes)\/groups\/decide\.ts$/,
   /^src\/ports\/primary-choice\.ts$/,
+  /^src\/(processes\/(enter\/choose|pipefail)|exec\/docker\/enter\/members)\.ts$/,
   /^src\/webhook\/decide\.ts$/,
   /^src\/volumes\/(decide|retention)\.ts$/,
   /^src\/queue\/(dispatch|growth|pacing\/(start-rate|service-limit))\.ts$/,

@@ -657,6 +657,10 @@ const other = {
   },
   'exec-no-room': { status: 503, message: 'No node can take the command', retryAfterS: 10 },
   'exec-not-found': { status: 404, message: 'The command is not running' },
+  'enter-no-container': { status: 400, message: 'There is no container to enter' },
+  'enter-not-running': { status: 409, message: 'No running container was found' },
+  'enter-no-program': { status: 400, message: 'The container does not have the program' },
+  'enter-failed': { status: 400, message: 'The command cannot run in the container' },
   'call-not-found': { status: 404, message: 'Call not found' },
   'too-many-searches': {
     status: 503,

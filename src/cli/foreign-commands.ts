@@ -26,7 +26,10 @@ const rows: readonly (readonly [words: readonly string[], pointer: string])[] = 
   [['domains', 'domain'], domains],
   [['info', 'open', 'inspect'], 'fnd apps show <app> shows an app with its domains'],
   [['env'], 'use fnd config for variables, and fnd secrets for those that must stay secret'],
-  [['ssh', 'shell', 'enter', 'ps:exec'], 'use: fnd exec <app>/<service> -- sh'],
+  [
+    ['ssh', 'shell', 'attach', 'ps:exec'],
+    'fnd enter <app>/<service> opens a shell in a running container, and fnd exec <app>/<service> -- sh in a new sandbox',
+  ],
   [['cron', 'scheduler'], 'use: fnd schedules'],
   [['up', 'push', 'launch'], 'use: fnd deploy'],
   [['storage'], 'use: fnd volumes'],
@@ -53,6 +56,12 @@ export const runPointer =
 const usageRows: readonly (readonly [command: RegExp, complaint: RegExp, pointer: string])[] = [
   [/^run$/, /^too many arguments|^unknown option '(?:-a|--app)'/, runPointer],
   [/^exec$/, /^unknown option/, 'put -- before the command: fnd exec <app>/<service> -- ls -la'],
+  [
+    /^enter$/,
+    /^unknown option '-(?:it|ti|T)'/,
+    'leave it out: the command gets a terminal unless you redirect its input or output',
+  ],
+  [/^enter$/, /^unknown option/, 'put -- before the command: fnd enter <app>/<service> -- ls -la'],
   [/^logs$/, /^unknown option '(?:-t|--tail)'/, 'follow with -f, or show the last lines with -n'],
   [
     /^schedules?$/,

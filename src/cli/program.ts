@@ -19,7 +19,7 @@ import { addTokens } from './access/tokens.ts'
 import { addWhoami } from './access/whoami.ts'
 import { addApps } from './apps/apps.ts'
 import { addConfig } from './apps/config.ts'
-import { addExec } from './apps/exec/command.ts'
+import { addEnter, addExec } from './apps/exec/command.ts'
 import { addFns } from './apps/fns.ts'
 import { addRedis } from './apps/redis.ts'
 import { addRegistries } from './apps/registries.ts'
@@ -147,6 +147,7 @@ const commandGroups: Readonly<Record<string, Readonly<Record<string, AddCommand>
     top: addTop,
     run: local('run'),
     exec: addExec,
+    enter: addEnter,
   },
   'Deploys:': {
     diff: addDiff,

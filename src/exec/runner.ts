@@ -199,6 +199,12 @@ export class Runner {
     return this.#lifecycle.instancesOf(key)
   }
 
+  /** Restarts the idle timeout of the instance with this name, if there is one. */
+  touch(instanceId: string): void {
+    const running = this.#lifecycle.running.values().find(({ name }) => name === instanceId)
+    if (running) this.#operate(() => this.#pool.touch(running.id, this.#now()), running.spec)
+  }
+
   /** The instance that the next call would get without waiting. */
   nextInstanceOf(key: string): Instance | undefined {
     const id = this.#pool.nextInstanceOf(key)

@@ -168,7 +168,10 @@ const calls = {
   fnd_images_removed_total: { type: 'counter', help: 'Images removed to free space' },
   fnd_image_pulls_total: { type: 'counter', help: 'Image pulls started' },
   fnd_image_pull_failures_total: { type: 'counter', help: 'Pulls that failed' },
-  fnd_exec_commands: { type: 'gauge', help: 'Commands of fnd exec that run on this node' },
+  fnd_exec_commands: {
+    type: 'gauge',
+    help: 'Commands of fnd exec and fnd enter that run on this node',
+  },
   fnd_log_held_bytes: { type: 'gauge', help: 'Memory used by buffered call output' },
   fnd_log_lines_total: { type: 'counter', help: 'Lines that functions wrote' },
   fnd_log_discarded_bytes_total: {

@@ -1,26 +1,46 @@
 /**
  * Runs the commands of schedules on this node. The queue decides where and when, and records the
- * result. Each runs like `fnd exec`, but without input, and with its output in the log.
+ * result. Each runs like `fnd exec` or `fnd enter`, but without input, and with its output in the
+ * log.
  */
 
 import { FndError } from '../base/errors.ts'
 import { countOf } from '../base/format.ts'
 import { systemClock } from '../base/time/clock.ts'
-import { pollUntil } from '../base/time/wait.ts'
+import { abortOf, pollUntil } from '../base/time/wait.ts'
 import { nodeMemoryReason } from '../exec/calls/interruption.ts'
-import { type Exit, exitText, type FnSpec } from '../exec/driver.ts'
+import type { ServiceContainer } from '../exec/docker/enter/service-container.ts'
+import { exitText, type FnSpec } from '../exec/driver.ts'
 import { lastGraceMsMax } from '../exec/instances/stops.ts'
-import type { ServiceProcess } from '../exec/service/service-process.ts'
+import type { Reservation } from '../exec/memory/node-memory.ts'
+import type { OutputReceiver } from '../exec/process/child.ts'
+import type { StartLogs } from '../exec/start/steps.ts'
 import { served } from '../model/deploys/rollout.ts'
 import { stopTimeoutMsOf } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { CommandEnd, CommandRun } from '../queue/schedules/command-run.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { moveWaitMsMax } from './moves/command-gate.ts'
-import { requireCommandCode, reserveForCommand } from './one-off/admission.ts'
-import type { ProcessesDeps } from './types.ts'
+import { checkCommandCount, requireCommandCode, reserveForCommand } from './one-off/admission.ts'
+import { withPipefail } from './pipefail.ts'
+import type { CommandResult, ProcessesDeps, StartedCommand } from './types.ts'
 
-type Deps = Pick<ProcessesDeps, 'cluster' | 'exec' | 'commandGate'>
+interface Deps extends Pick<ProcessesDeps, 'cluster' | 'exec' | 'commandGate' | 'isDraining'> {
+  readonly logs: StartLogs
+}
+
+interface LoggedCommand extends StartedCommand {
+  /** Adds a line of fnd's own to its output. */
+  note(text: string): void
+}
+
+/** What `run` has prepared for a start. `resources` lasts as long as the run. */
+interface Start {
+  readonly run: CommandRun
+  readonly spec: FnSpec
+  readonly signal: AbortSignal
+  readonly resources: DisposableStack
+}
 
 interface Running {
   readonly route: FnRoute
@@ -30,7 +50,7 @@ interface Running {
 }
 
 const pollMs = 100
-/** Until then, a run for which this node has no room is offered to the nodes again. */
+/** Until then, a run for which this node has no room or container is offered to the nodes again. */
 const roomWaitMs = 600_000
 
 export class ScheduledCommands {
@@ -56,36 +76,83 @@ export class ScheduledCommands {
     const first = routeNow()
     if (first === undefined) throw new FndError('fn-not-found')
     await requireCommandCode(cluster, served(first))
+    const target = run.enters ? await this.#findContainer(first, run) : undefined
+    if (run.enters && target === undefined) return undefined
     if (routeNow() !== first || !this.#mayStart(first)) return undefined
     const mayWait = Date.now() - run.dueMs < moveWaitMsMax
     if (mayWait && commandGate.isClosed(first.app.name, 'schedule')) return undefined
     const spec = exec.specs.of(first)
-    using reservation = this.#reserve(first, run)
-    if (reservation === undefined || !run.tryStart()) return undefined
+    using resources = new DisposableStack()
+    const others = Array.from(this.#running, one => one.route)
+    const place = target
+      ? (checkCommandCount(first, others) ?? target)
+      : reserveForCommand(exec, first, others)
+    if (place instanceof FndError) return failIfOverdue(run, place)
+    if (!('container' in place)) resources.use(place)
+    if (!run.tryStart()) return undefined
     const running = { route: first, callId: run.callId, stopping: new AbortController() }
-    using _tracked = this.#track(running, run)
+    resources.use(this.#track(running, run))
     const { signal } = running.stopping
-    const { callId, command: line, env } = run
-    using _command = commandGate.add({ app: first.app.name, fn: first.fn.name, callId })
+    resources.use(commandGate.add({ app: first.app.name, fn: first.fn.name, callId: run.callId }))
+    const start = { run, spec, signal, resources }
     try {
-      const process = await exec.starter.startCommand(
-        {
-          spec,
-          purpose: 'schedule',
-          process: 'command',
-          id: exec.newId(),
-          signal,
-          reservation,
-          callId,
-        },
-        { env, oneOff: { line } },
-      )
-      process.note(`running ${line}`)
-      return await this.#supervise(process, spec, signal)
+      const command = await ('container' in place
+        ? this.#startInside(start, place)
+        : this.#startNew(start, place))
+      return await this.#supervise(command, spec, signal)
     } catch (cause) {
       if (cause instanceof FndError && signal.aborted) return signal.reason
       throw cause
     }
+  }
+
+  /** Undefined while the container is on another node, which then gets the run, or is not ready. */
+  async #findContainer(route: FnRoute, run: CommandRun): Promise<ServiceContainer | undefined> {
+    const containers = await import('./enter/containers.ts')
+    const refusal = containers.refusalOf(route)
+    if (refusal !== undefined) throw refusal
+    const here = await containers.findHere(this.#deps, route)
+    if (here?.isReady) return here.found
+    const { best, missing } = await containers.locate(this.#deps, { fnId: route.fn.id })
+    if (best === undefined) containers.startIfIdle(this.#deps, route)
+    return best?.isReady
+      ? undefined
+      : failIfOverdue(run, containers.notRunningError(route, missing))
+  }
+
+  async #startNew({ run, spec, signal }: Start, reservation: Reservation): Promise<LoggedCommand> {
+    const { starter, newId } = this.#deps.exec
+    const { callId, command, env } = run
+    const process = await starter.startCommand(
+      { spec, purpose: 'schedule', process: 'command', id: newId(), signal, reservation, callId },
+      { env, oneOff: { line: withPipefail(command) } },
+    )
+    process.note(`running ${command}`)
+    return {
+      ended: process.exited.then(exit => ({ exit, stopReason: process.sandboxed.stopReason })),
+      stop: graceMs => process.stop(graceMs),
+      note: text => process.note(text),
+    }
+  }
+
+  async #startInside(start: Start, target: ServiceContainer): Promise<LoggedCommand> {
+    const { run, spec, signal, resources } = start
+    const { exec, logs } = this.#deps
+    const { runInside, wordsOfLine } = await import('./enter/run.ts')
+    const id = exec.newId()
+    resources.use(logs.open(id, { ...spec, purpose: 'schedule', process: 'command' }, run.callId))
+    const onOutput: OutputReceiver = (stream, chunk) => exec.output.output(id, stream, chunk)
+    const note = (text: string): void => void onOutput('stderr', Buffer.from(`fnd: ${text}\n`))
+    note(`running ${run.command}`)
+    const command = await runInside(this.#deps, target, {
+      words: wordsOfLine(run.command),
+      env: run.env,
+      hasInput: false,
+      awaitsBackground: true,
+      signal,
+      onOutput,
+    })
+    return { ...command, note }
   }
 
   /** The call of a command that is running for this function. */
@@ -115,14 +182,6 @@ export class ScheduledCommands {
     return !(isChanging && hasVolume(route))
   }
 
-  #reserve(route: FnRoute, { dueMs }: CommandRun) {
-    const others = Array.from(this.#running, one => one.route)
-    const result = reserveForCommand(this.#deps.exec, route, others)
-    if (!(result instanceof FndError)) return result
-    if (Date.now() - dueMs < roomWaitMs) return undefined
-    throw result
-  }
-
   #track(running: Running, { signal, timeoutMs }: CommandRun): Disposable {
     const { stopping } = running
     const tracked = new DisposableStack()
@@ -135,25 +194,33 @@ export class ScheduledCommands {
     return tracked
   }
 
-  async #supervise(process: ServiceProcess, spec: FnSpec, signal: AbortSignal) {
-    const stopped = Promise.withResolvers<undefined>()
-    if (signal.aborted) stopped.resolve(undefined)
-    signal.addEventListener('abort', () => stopped.resolve(undefined))
-    const exit = await Promise.race([process.exited, stopped.promise])
-    if (exit !== undefined) {
-      const end = endOf(exit, process.sandboxed.stopReason)
-      if (end.error !== '') process.note(lowerFirst(end.error))
+  async #supervise(command: LoggedCommand, spec: FnSpec, signal: AbortSignal): Promise<CommandEnd> {
+    const result = await Promise.race([command.ended, abortOf(signal)])
+    if (result !== undefined) {
+      const end = endOf(result)
+      if (end.error !== '') command.note(lowerFirst(end.error))
       return end
     }
     const end: CommandEnd = signal.reason
-    process.note(`stopping the command: ${lowerFirst(end.error)}`)
+    command.note(`stopping the command: ${lowerFirst(end.error)}`)
     const graceMs = stopTimeoutMsOf(spec)
-    await process.stop(this.#isClosed ? Math.min(graceMs, lastGraceMsMax) : graceMs)
+    await command.stop(this.#isClosed ? Math.min(graceMs, lastGraceMsMax) : graceMs)
     return end
   }
 }
 
-function endOf(exit: Exit, stopReason: string | undefined): CommandEnd {
+/** Returns undefined while the run may still be offered again. */
+function failIfOverdue({ dueMs }: CommandRun, refusal: FndError): undefined {
+  if (Date.now() - dueMs >= roomWaitMs) throw refusal
+  return undefined
+}
+
+function endOf(result: CommandResult): CommandEnd {
+  if ('cutOff' in result) {
+    const { cutOff, isPlanned } = result
+    return isPlanned ? interrupted(cutOff) : { error: `The command was cut off, because ${cutOff}` }
+  }
+  const { exit, stopReason } = result
   if (exit.nodeMemory !== undefined) return interrupted(nodeMemoryReason)
   // It may exit with 0 on its stop signal, although its work is not done.
   if (stopReason !== undefined) return interrupted(stopReason)

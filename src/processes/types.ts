@@ -4,7 +4,9 @@ import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import type { GatherResult } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Trials } from '../cluster/trials.ts'
+import type { Exit } from '../exec/driver.ts'
 import type { ExecParts } from '../exec/parts.ts'
+import type { CommandInput } from '../exec/process/stdio.ts'
 import type { LogSource } from '../logs/local/log-line.ts'
 import type { CallOutput } from '../logs/local/output.ts'
 import type { ServiceManifest } from '../model/manifests/service.ts'
@@ -67,4 +69,19 @@ export interface Formation {
   readonly route: FnRoute
   readonly manifest: ServiceManifest
   readonly counts: ProcessCounts
+}
+
+export type CommandResult =
+  /** `stopReason` is set if the gate of its volume has stopped it. */
+  | { readonly exit: Exit; readonly stopReason?: string | undefined }
+  /** It has no exit code. The text follows "because". `isPlanned` means that fnd has caused this. */
+  | { readonly cutOff: string; readonly isPlanned?: boolean }
+
+/** A one-off or scheduled command, in a sandbox or container of its own or in a running one. */
+export interface StartedCommand {
+  readonly input?: CommandInput
+  /** Resolves when its processes are gone. */
+  readonly ended: Promise<CommandResult>
+  /** SIGTERM, then SIGKILL after `graceMs`. Resolves when its processes are gone. */
+  stop(graceMs: number): Promise<void>
 }

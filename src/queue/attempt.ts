@@ -263,6 +263,7 @@ export class Attempt implements CallRequest {
       fnId: fn.id,
       callId: this.callId,
       command,
+      enters: this.envelope.enter === true,
       env: { ...commandEnvOf(this.envelope), FN_CALL_ID: this.callId },
       dueMs: this.attempt.dueMs,
       timeoutMs: policy.timeoutMs,

@@ -22,6 +22,8 @@ export interface Instructions {
   readonly bearer?: string | undefined
   /** Set for a schedule's call that runs this command line, and sends no request. */
   readonly command?: string | undefined
+  /** The command runs in the container that serves. */
+  readonly enter?: boolean | undefined
 }
 
 export interface Envelope extends Instructions {

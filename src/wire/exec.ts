@@ -1,5 +1,6 @@
 /** One-off commands and test requests. */
 import { t } from 'elysia'
+import { userPattern } from '../model/images/user.ts'
 import { fnParams, idParameter, oneOf, optional, wireObject } from './fields.ts'
 import { group, type Json, type JsonValue, json, jsonLines } from './route.ts'
 
@@ -7,21 +8,33 @@ const cells = t.Number({ minimum: 0, maximum: 65_535, multipleOf: 1 })
 
 const windowSize = { rows: cells, columns: cells }
 
+const word = t.String({ pattern: '^[^\\x00]*$' })
+const commandText = 'A program and its arguments, or a single shell command line.'
+
+const terminal = t.Optional(
+  wireObject(
+    { ...windowSize, type: t.Optional(t.String({ maxLength: 100, description: '`TERM`' })) },
+    'Gives the command a terminal. All its output is then `stdout`.',
+  ),
+)
+
 const execBody = wireObject(
-  {
-    command: t.Array(t.String({ pattern: '^[^\\x00]*$' }), {
-      minItems: 1,
-      description: 'A program and its arguments, or a single shell command line.',
-    }),
-    terminal: t.Optional(
-      wireObject(
-        { ...windowSize, type: t.Optional(t.String({ maxLength: 100, description: '`TERM`' })) },
-        'Gives the command a terminal. All its output is then `stdout`.',
-      ),
-    ),
-  },
+  { command: t.Array(word, { minItems: 1, description: commandText }), terminal },
   'A one-off command.',
 )
+
+const enterBody = wireObject(
+  {
+    command: t.Optional(t.Array(word, { description: `${commandText} Default: a shell.` })),
+    user: t.Optional(
+      t.String({ pattern: userPattern, description: "`USER[:GROUP]`. Default: the container's." }),
+    ),
+    terminal,
+  },
+  'A command for a running container.',
+)
+
+export type EnterRequest = JsonValue<typeof enterBody.static> & { readonly fnId: string }
 
 export type ExecRequest = JsonValue<typeof execBody.static> & {
   readonly fnId: string
@@ -53,7 +66,14 @@ const execEventSchema = () =>
   t.Union([
     t.Object({ event: t.Literal('started'), id: t.String() }),
     t.Object({ event: oneOf(['stdout', 'stderr']), data: t.String() }),
-    t.Object({ event: t.Literal('exit'), code: t.Number(), out_of_memory: t.Boolean() }),
+    t.Object({
+      event: t.Literal('exit'),
+      code: t.Number(),
+      out_of_memory: t.Boolean(),
+      can_enter: t.Optional(
+        t.Boolean({ description: 'It has failed beside a running container of its service.' }),
+      ),
+    }),
     t.Object({ event: t.Literal('failed'), message: t.String() }),
   ])
 export type ExecEvent = Json<typeof execEventSchema>
@@ -116,6 +136,15 @@ export const execRoutes = group({ tag: 'Functions', isCounted: false })({
     body: execBody,
     response: jsonLines(execEventSchema),
     errors: [400, 403, 404, 503],
+  },
+  'POST /fnd/v1/fns/:fn_id/enter': {
+    summary: "Run a command in a service's running container",
+    description: 'The response, the input and the end of the command are those of `/exec`.',
+    note: 'Its input also goes to `/exec/:exec_id/input`.',
+    params: fnParams,
+    body: enterBody,
+    response: jsonLines(execEventSchema),
+    errors: [400, 403, 404, 409, 503],
   },
   'POST /fnd/v1/fns/:fn_id/exec/:exec_id/input': {
     summary: 'Send input to a one-off command, and keep it running',

@@ -14,6 +14,7 @@ const scheduleSchema = () =>
       cron: t.String(),
       zone: t.String(),
       command: t.Optional(t.String()),
+      enter: t.Optional(t.Boolean()),
       body: t.Optional(t.Unknown()),
       method: t.Optional(t.String()),
       path: t.Optional(t.String()),

@@ -139,6 +139,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'GET /fnd/v1/endpoints/:app/:fn': needs('invoke')(appName),
   'POST /fnd/v1/fns/:fn_id/test': deploy(fn),
   'POST /fnd/v1/fns/:fn_id/exec': deploy(fn, 'fn.exec'),
+  'POST /fnd/v1/fns/:fn_id/enter': deploy(fn, 'fn.exec'),
   'POST /fnd/v1/fns/:fn_id/exec/:exec_id/input': deploy(fn),
   'GET /fnd/v1/apps/:app_id/deploys': read(app),
   'POST /fnd/v1/apps/:app_id/rollback': deploy(app, 'app.rollback'),

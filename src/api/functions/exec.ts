@@ -1,6 +1,7 @@
 /**
- * The routes of `fnd exec`. Output is one streamed response, and input is a series of requests to
- * any node, because proxies do not pass on a request body and a response at the same time.
+ * The routes of `fnd exec` and `fnd enter`. Output is one streamed response, and input is a series
+ * of requests to any node, because proxies do not pass on a request body and a response at the same
+ * time.
  */
 import { FndError } from '../../base/errors.ts'
 import { holdConnection, markEndless } from '../../http/server/request.ts'
@@ -11,15 +12,30 @@ import type { RouteHandlers } from '../handlers.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
 
 export function execApi(oneOffs: OneOffs, guard: AdminDeps['guard']): RouteHandlers {
+  const respond = async (
+    request: Request,
+    summary: string,
+    start: () => Promise<ReadableStream<Uint8Array>>,
+  ): Promise<Response> => {
+    refuseBrowser(request)
+    await guard.adminRequestOf(request).record({ summary })
+    holdConnection(request)
+    markEndless(request)
+    return new Response(await start(), { headers: jsonLinesHeaders })
+  }
   return {
-    'POST /fnd/v1/fns/:fn_id/exec': async ({ params, body: { command, terminal }, request }) => {
-      refuseBrowser(request)
+    'POST /fnd/v1/fns/:fn_id/exec': ({ params, body: { command, terminal }, request }) => {
       const fnId = idFrom(params.fn_id)
-      await guard.adminRequestOf(request).record({ summary: summaryOf(command) })
-      holdConnection(request)
-      markEndless(request)
-      const events = await oneOffs.start({ fnId, command, ...(terminal && { terminal }) })
-      return new Response(events, { headers: jsonLinesHeaders })
+      const start = () => oneOffs.start({ fnId, command, ...(terminal && { terminal }) })
+      return respond(request, summaryOf(command), start)
+    },
+    'POST /fnd/v1/fns/:fn_id/enter': ({ params, body, request }) => {
+      const fnId = idFrom(params.fn_id)
+      const { command = [], user, terminal } = body
+      const what = command.length === 0 ? 'a shell' : summaryOf(command)
+      const summary = `${what} in the running container${user ? `, as ${user}` : ''}`
+      const given = { fnId, command, ...(user && { user }), ...(terminal && { terminal }) }
+      return respond(request, summary, () => oneOffs.enter(given))
     },
     'POST /fnd/v1/fns/:fn_id/exec/:exec_id/input': async ({ params, body, request }) => {
       refuseBrowser(request)

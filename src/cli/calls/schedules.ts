@@ -5,6 +5,7 @@ import { parseExact } from '../../base/parse/json-text.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { meaningOf } from '../../model/schedules/cron-meaning.ts'
 import {
+  enteringSchedulesSince,
   overlapPolicies,
   type ScheduleFields,
   scheduledCommandsSince,
@@ -29,7 +30,8 @@ import type { CliCommand, Session } from '../session.ts'
 import { headerLine, notePause, printAccepted } from './call.ts'
 import { failureText } from './failure.ts'
 
-interface AddOptions extends Pick<ScheduleFields, 'command' | 'method' | 'path' | 'overlap'> {
+interface AddOptions
+  extends Pick<ScheduleFields, 'command' | 'enter' | 'method' | 'path' | 'overlap'> {
   readonly zone: string
   readonly name?: string
   readonly data?: string
@@ -61,6 +63,7 @@ export function addSchedules(program: CliCommand): void {
         'run this command line instead of sending a request',
       ).conflicts(['data', 'dataFile', 'method', 'path', 'header']),
     )
+    .option('--enter', "run the command in the service's running container, as fnd enter does")
     .option('-d, --data <text>', 'request body of each call')
     .addOption(new Option('--data-file <file>', 'read the body from a text file').conflicts('data'))
     .option('-X, --method <method>', 'HTTP method of each call (default: POST)')
@@ -173,9 +176,11 @@ async function add(
   options: AddOptions,
 ): Promise<void> {
   const { fn } = await requireFn(session.client, path)
-  const { zone, command, data, dataFile, method, header, overlap } = options
+  const { zone, command, enter, data, dataFile, method, header, overlap } = options
   if (command !== undefined && !(await hasCommandVersion(session.client, scheduledCommandsSince)))
     throw tooOldError(session.client.url, 'to schedule a command')
+  if (enter && !(await hasCommandVersion(session.client, enteringSchedulesSince)))
+    throw tooOldError(session.client.url, 'for a schedule with --enter')
   // Unlike in `fnd call`, this is text: released versions stored it so.
   if (/^@\S+$/.test(data ?? '')) {
     const fix = `to send the file, use --data-file ${data?.slice(1)}`
@@ -185,6 +190,7 @@ async function add(
     cron,
     zone,
     command,
+    enter,
     body: bodyFrom(dataFile === undefined ? data : readTextFile(dataFile)),
     method: method?.toUpperCase(),
     path: options.path,

@@ -83,7 +83,7 @@ const service = {
   init: applied(
     'as in Compose, except for [a service of fnd 0.7.0](../topics/compose.md#a-service-that-fnd-070-deployed)',
   ),
-  'tty stdin_open': applied('they keep a shell running. To type into one, use `fnd exec`'),
+  'tty stdin_open': applied('they keep a shell running. For a shell of your own, use `fnd enter`'),
   'environment env_file env_file.path env_file.required env_file.format': applied(
     'they become [config and secrets](../topics/compose.md#variables-and-secrets)',
   ),

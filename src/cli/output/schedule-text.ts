@@ -39,8 +39,8 @@ export function misreadWarnings(path: string, { name, cron }: Schedule): string[
 }
 
 function requestText(schedule: Schedule): string {
-  const { method = 'POST', path = '/', platform, command } = schedule
-  if (command !== undefined) return `runs ${command}`
+  const { method = 'POST', path = '/', platform, command, enter } = schedule
+  if (command !== undefined) return `runs ${enter ? 'in the running container: ' : ''}${command}`
   if (isHttpSchedule(schedule)) return `sends ${method} ${path}`
   if (platform === 'cloudflare') return "runs the Worker's scheduled()"
   return 'runs the handler, or sends POST /; a GET route needs the method GET'

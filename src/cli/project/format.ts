@@ -51,6 +51,7 @@ const schedule = fields(
     cron: text,
     zone: text,
     command: verbatim,
+    enter: flag,
     body: json(text),
     method: yaml => text(yaml).toUpperCase(),
     path: text,

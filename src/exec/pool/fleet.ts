@@ -339,6 +339,13 @@ export class Fleet<C extends object> {
     instance.idleSinceMs = nowMs
   }
 
+  /** Restarts the idle time of a ready instance. */
+  touch(instance: PoolInstance<C>, nowMs: number): void {
+    this.#unlist(instance)
+    instance.idleSinceMs = nowMs
+    this.#list(instance)
+  }
+
   setBlocked(instance: PoolInstance<C>, isBlocked: boolean): void {
     this.#unlist(instance)
     instance.isBlocked = isBlocked

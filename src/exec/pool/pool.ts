@@ -210,6 +210,14 @@ export class Pool<C extends object> {
     if (!isHeld && instance.fleet.isRetired) this.#stopUnused(instance.fleet, nowMs)
   }
 
+  /** Counts an idle instance as used just now, although it has had no call. */
+  touch(id: InstanceId, nowMs: number): void {
+    const instance = this.#inventory.find(id)
+    if (instance?.phase !== 'ready' || instance.running > 0) return
+    instance.fleet.touch(instance, nowMs)
+    this.#inventory.updateEvictable(instance.fleet)
+  }
+
   /** See `Inventory.reserve`. Idle instances are evicted for it. */
   reserve(reserved: Reserved, nowMs: number): boolean {
     const fits = this.#inventory.reserve(reserved)

@@ -6,6 +6,7 @@ import { functionSettings } from '../../model/function-settings.ts'
 import type { ServiceSettings } from '../../model/settings.ts'
 import type { Container } from '../docker/container.ts'
 import { DockerError, type Engine } from '../docker/engine.ts'
+import { waitForExecPid } from '../docker/exec.ts'
 import { isOperational } from '../docker/failures.ts'
 import { Frames } from '../docker/frames.ts'
 import type { FoundImage } from '../docker/images/inspect.ts'
@@ -18,8 +19,6 @@ const outputLengthMax = 2000
 const slowDaemonMs = 1000
 /** The daemon may report the exit only a moment after the stream has closed. */
 const exitPollMs = 20
-const spawnPollMs = 50
-const spawnMsMax = 30_000
 const notRunningStatus = 409
 
 export function healthCheckOf(
@@ -74,11 +73,7 @@ async function spawn({ engine, container, command, timeoutMs, signal }: Run) {
   const { id } = await engine.request(docker => docker.getContainer(container.id).exec(options))
   const stream = await engine.request(docker => docker.getExec(id).start({ hijack: true }))
   const reading = readOutput(stream, timeoutMs, signal)
-  for (const untilMs = performance.now() + spawnMsMax; performance.now() < untilMs; ) {
-    const { Pid, Running, ExitCode } = await engine.request(docker => docker.getExec(id).inspect())
-    if (Pid > 0 || (!Running && ExitCode !== null && stream.destroyed)) break
-    await Bun.sleep(spawnPollMs)
-  }
+  await waitForExecPid(engine, id, () => stream.destroyed)
   return { id, reading }
 }
 

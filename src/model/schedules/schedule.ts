@@ -14,6 +14,8 @@ export interface ScheduleFields {
   readonly zone?: string | undefined
   /** A command line for a shell, which runs instead of a request. */
   readonly command?: string | undefined
+  /** The command runs in the container that serves, as with `fnd enter`. */
+  readonly enter?: boolean | undefined
   readonly body?: unknown
   readonly method?: string | undefined
   readonly path?: string | undefined
@@ -80,6 +82,13 @@ export function isCommandSchedule(text: string): boolean {
   return command !== undefined || platform === 'dokku'
 }
 
+/** The command version from which nodes know `enter`. Older ones would start a new container. */
+export const enteringSchedulesSince = 11
+
+export function hasEnterField(text: string): boolean {
+  return Object(JSON.parse(text)).enter !== undefined
+}
+
 type FieldCheck = (value: unknown) => string | undefined
 
 const mustBe =
@@ -127,6 +136,7 @@ const fieldChecks: Readonly<Record<keyof ScheduleFields, FieldCheck>> = {
     'a command line of at most 4096 characters, such as node digest.js',
     /^(?=.*\S)[^\0]{1,4096}$/s,
   ),
+  enter: oneOf([true, false]),
   body: () => undefined,
   method: textLike(
     'GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS',
@@ -172,6 +182,9 @@ function requestError(schedule: Schedule): string | undefined {
   const ofRequest = requestFields.find(field => schedule[field] !== undefined)
   if (command !== undefined && ofRequest !== undefined) {
     return `has a command, so it sends no request; remove its ${ofRequest}, or its command`
+  }
+  if (schedule.enter && command === undefined) {
+    return 'has enter, which says where a command runs; give it a command, or remove enter'
   }
   if ((method === 'GET' || method === 'HEAD') && body !== undefined) {
     return `has a body, which ${method} cannot send; use POST, or put the data into the path`

@@ -2,6 +2,7 @@
 
 import { BundleCollector } from '../../cluster/files/collect.ts'
 import type { FnFigures } from '../../cluster/instances.ts'
+import { startLogsOf } from '../../logs/start-logs.ts'
 import { QueueHold } from '../../offsite/hold.ts'
 import { CommandGate } from '../../processes/moves/command-gate.ts'
 import { type OneOffs, openOneOffs } from '../../processes/one-off/open.ts'
@@ -9,6 +10,7 @@ import { openProcesses, type Processes } from '../../processes/open.ts'
 import { ScheduledCommands } from '../../processes/scheduled-commands.ts'
 import { ReplicaGroups } from '../../rollout/groups/replica-groups.ts'
 import { openScale, type Scale } from '../../status/scale.ts'
+import type { FnRoute } from '../../store/state/state.ts'
 import { ServiceStates } from '../../uptime/services.ts'
 import { type AccessNode, openAccess } from '../cluster/access.ts'
 import { type ClusterQueries, openClusterQueries } from '../cluster/queries.ts'
@@ -46,7 +48,13 @@ export function openDispatchers(
   const { config, log, cluster, handlers, ids, metrics, monitoring } = node
   const { exec, balancing, catchUp, lifecycle, networks } = node
   const commandGate = new CommandGate(cluster, exec.runner)
-  const scheduled = new ScheduledCommands({ cluster, exec, commandGate })
+  const scheduled = new ScheduledCommands({
+    cluster,
+    exec,
+    commandGate,
+    logs: startLogsOf(exec.output, exec.syslog),
+    isDraining: () => lifecycle.isDraining || balancing.balancer.isDraining,
+  })
   lifecycle.addDrain(() => scheduled.drain(config.limits.drainMs))
   const groups = new ReplicaGroups({
     cluster,
@@ -139,7 +147,8 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
       revision: balancing.revision,
     }),
   )
-  const oneOffs = openOneOffs({ cluster, handlers, exec, queries, isDraining }, metrics)
+  const nextNodeOf = (route: FnRoute) => balancing.balancer.placeQueued(route, [])
+  const oneOffs = openOneOffs({ cluster, handlers, exec, queries, isDraining, nextNodeOf }, metrics)
   lifecycle.addDrain(() => oneOffs.stop())
   lifecycle.addDrain(() => processes.drain(config.limits.drainMs))
   const { balancer } = balancing
@@ -155,7 +164,7 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
     ports,
     processes,
     isDraining,
-    nextNodeOf: route => balancing.balancer.placeQueued(route, []),
+    nextNodeOf,
   })
   exec.instanceWatch.onEvent = event => services.record(event)
   return { ...node, queries, collector, processes, oneOffs, survivors, services }

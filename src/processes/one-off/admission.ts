@@ -1,4 +1,4 @@
-/** What a node checks before it runs a command, for `fnd exec` or for a schedule. */
+/** What a node checks before it runs a command, for `fnd exec`, `fnd enter` or a schedule. */
 import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { Reservation } from '../../exec/memory/node-memory.ts'
@@ -22,7 +22,19 @@ export async function requireCommandCode(cluster: ClusterParts, route: FnRoute):
 /** A refusal that waiting for the node's memory can cure. */
 export class MemoryShortage extends FndError {}
 
-/** Returns the reason if there is no room. `others` has the route of each running command. */
+/** Returns the reason if too many commands are running. `others` has the route of each. */
+export function checkCommandCount(
+  route: FnRoute,
+  others: readonly FnRoute[],
+): FndError | undefined {
+  const { app: forApp, node: inAll } = commandsMax
+  const own = others.filter(one => one.app.id === route.app.id)
+  if (own.length < forApp && others.length < inAll) return undefined
+  const detail = `a node runs at most ${forApp} for an app and ${inAll} in all; wait for one to end`
+  return new FndError('exec-no-room', { detail })
+}
+
+/** Returns the reason if there is no room. */
 export function reserveForCommand(
   exec: ExecParts,
   route: FnRoute,
@@ -30,13 +42,8 @@ export function reserveForCommand(
 ): Reservation | FndError {
   const { app, fn } = route
   const refuse = (detail: string) => new FndError('exec-no-room', { detail })
-  const own = others.filter(one => one.app.id === app.id)
-  if (own.length >= commandsMax.app || others.length >= commandsMax.node) {
-    const { app: forApp, node: inAll } = commandsMax
-    return refuse(
-      `a node runs at most ${forApp} for an app and ${inAll} in all; wait for one to end`,
-    )
-  }
+  const tooMany = checkCommandCount(route, others)
+  if (tooMany !== undefined) return tooMany
   const { memory } = exec.runner
   const spec = exec.specs.of(route)
   const reservation = memory.reserve(spec, 'exec')

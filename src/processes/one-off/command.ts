@@ -1,29 +1,31 @@
-/** One command of `fnd exec`, from its start until its processes are gone. */
+/** One command of `fnd exec` or `fnd enter`, from its start until its processes are gone. */
 
 import { constants } from 'node:os'
 import { FndError } from '../../base/errors.ts'
 import { asFndError, every, unitOfRoute } from '../../base/faults.ts'
 import type { LineWriter } from '../../base/streams/json-lines.ts'
-import { shellQuote } from '../../base/text.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { withTimeout } from '../../base/time/wait.ts'
 import type { Exit } from '../../exec/driver.ts'
 import { lastGraceMsMax } from '../../exec/instances/stops.ts'
-import type { Reservation } from '../../exec/memory/node-memory.ts'
 import type { OutputReceiver } from '../../exec/process/child.ts'
-import { type CommandInput, Stdio } from '../../exec/process/stdio.ts'
-import type { CommandOptions } from '../../exec/service/running.ts'
-import type { ServiceProcess } from '../../exec/service/service-process.ts'
-import type { StartRequest } from '../../exec/start/starter.ts'
+import type { CommandInput, WindowSize } from '../../exec/process/stdio.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { fnSettings, stopTimeoutMsOf } from '../../model/settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import type { ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
-import type { ProcessesDeps } from '../types.ts'
+import type { ExecEvent, ExecInput } from '../../wire/exec.ts'
+import type { CommandResult, ProcessesDeps, StartedCommand } from '../types.ts'
+import type { Launch } from './launch.ts'
 import type { Pace } from './pace.ts'
 
 export interface CommandDeps extends Omit<ProcessesDeps, 'log' | 'commandGate'> {
   readonly pace: Pace
+}
+
+export interface CommandPlan {
+  readonly launch: Launch
+  /** Whether a command that has failed could run in the service's container instead. */
+  readonly canEnter?: () => Promise<boolean>
 }
 
 /** How long a request waits for the command to read earlier input. */
@@ -31,7 +33,9 @@ export const inputWaitMs = 5000
 /** A caller that sends no request for this long has vanished. */
 const silenceMsMax = 60_000
 const checkMs = 1000
-const memoryWaitMs = 600_000
+/** As in a shell, this exit code means that the program was not found. */
+const notFoundCode = 127
+const signalBase = 128
 
 export class OneOffCommand {
   readonly route: FnRoute
@@ -45,6 +49,7 @@ export class OneOffCommand {
   #isEnding = false
   readonly #stopping = new AbortController()
   #stdio: CommandInput | undefined
+  #size: WindowSize | undefined
   #inputBytes = 0
   /** Set until the command has room for all input that was accepted. */
   #writing: Promise<void> | undefined
@@ -61,55 +66,52 @@ export class OneOffCommand {
     writer.signal.addEventListener('abort', () => void this.stop('its caller is gone'))
   }
 
-  /** Waits for memory unless it is `reserved`. Reports every failure as an event. */
-  async run(id: string, { command, terminal }: ExecRequest, reserved?: Reservation): Promise<void> {
-    let timer: Disposable | undefined
+  /** Reports every failure as an event. */
+  async run(id: string, { launch, canEnter }: CommandPlan): Promise<void> {
     try {
-      using reservation = reserved
-      using stdio = new Stdio(terminal)
-      const process = await this.#start(reservation, {
-        ...(terminal && { env: { TERM: terminal.type ?? 'xterm' } }),
-        oneOff: { line: lineOf(command), words: command, terminal, stdio },
-        onOutput: this.#onOutput,
-      })
-      stdio.closeChildFd()
-      this.#stdio = process.sandboxed.input ?? stdio
+      using resources = new DisposableStack()
+      const command = await this.#start(launch, resources)
+      this.#stdio = command.input
       this.#writer.write({ event: 'started', id })
       this.#lastRequestMs = performance.now()
-      timer = every(systemClock, 'checking a one-off command', checkMs, () => this.#check())
-      await this.#supervise(process, terminal !== undefined)
+      resources.use(every(systemClock, 'checking a one-off command', checkMs, () => this.#check()))
+      const result = await Promise.race([command.ended, this.#stopped.promise])
+      this.#endBackpressure()
+      if (typeof result !== 'string') return await this.#report(result, canEnter)
+      this.#writer.write({ event: 'failed', message: `the command was stopped: ${result}` })
+      const graceMs = stopTimeoutMsOf(fnSettings(this.route.fn.annotations))
+      await command.stop(Math.min(graceMs, lastGraceMsMax))
     } catch (cause) {
-      const error = isSystemError(cause)
-        ? new FndError('init-failed', { detail: cause.message })
-        : asFndError(cause, unitOfRoute('one-off command', this.route))
-      const message = `the command could not start: ${error.detail ?? error.message}`
-      this.#writer.write({ event: 'failed', message })
+      this.#reportFailedStart(cause)
     } finally {
-      timer?.[Symbol.dispose]()
       this.#finished.resolve()
     }
   }
 
-  async #start(
-    reservation: Reservation | undefined,
-    options: Omit<CommandOptions, 'id'>,
-  ): Promise<ServiceProcess> {
-    const { starter, specs, newId } = this.#deps.exec
-    const onWait = (line: string) =>
-      this.#writer.write({ event: 'stderr', data: Buffer.from(line).toBase64() })
-    const request: StartRequest = {
-      spec: specs.of(this.route),
-      purpose: 'exec',
-      process: 'exec',
-      id: newId(),
-      signal: this.#stopping.signal,
-      reservation,
-      memoryWait: { timeoutMs: memoryWaitMs, onWait },
-    }
-    return starter.startCommand(request, options).catch(async cause => {
-      if (!(cause instanceof FndError) || !request.signal.aborted) throw cause
+  async #start(launch: Launch, resources: DisposableStack): Promise<StartedCommand> {
+    const { signal } = this.#stopping
+    try {
+      return await launch({
+        signal,
+        resources,
+        onOutput: this.#onOutput,
+        onWait: line => this.#note(line),
+        onExiting: () => this.#endBackpressure(),
+      })
+    } catch (cause) {
+      if (!(cause instanceof FndError) || !signal.aborted) throw cause
       throw new FndError(cause.code, { detail: await this.#stopped.promise })
-    })
+    }
+  }
+
+  #reportFailedStart(cause: unknown): void {
+    const error = isSystemError(cause)
+      ? new FndError('init-failed', { detail: cause.message })
+      : asFndError(cause, unitOfRoute('one-off command', this.route))
+    const message = `the command could not start: ${error.detail ?? error.message}`
+    if (error.code !== 'enter-no-program') return this.#writer.write({ event: 'failed', message })
+    this.#note(`fnd: ${message}\n`)
+    this.#writer.write({ event: 'exit', code: notFoundCode, out_of_memory: false })
   }
 
   /** Accepts the data if it is next and the earlier data is written. Returns the new offset. */
@@ -117,7 +119,11 @@ export class OneOffCommand {
     const stdio = this.#stdio
     const bytes = Buffer.from(data, 'base64')
     this.#lastRequestMs = performance.now()
-    if (terminal !== undefined) stdio?.resize(terminal)
+    // Each request of a terminal has its size, and a container's is set by a request to Docker.
+    if (stdio !== undefined && terminal !== undefined && !Bun.deepEquals(terminal, this.#size)) {
+      this.#size = terminal
+      stdio.resize(terminal)
+    }
     if (bytes.length > 0 && this.#writing !== undefined) {
       await withTimeout(systemClock, this.#writing, inputWaitMs)
     }
@@ -149,31 +155,27 @@ export class OneOffCommand {
     await this.#drained.promise
   }
 
-  async #supervise(process: ServiceProcess, hasTerminal: boolean): Promise<void> {
-    const { child } = process.sandboxed
-    const reason = await Promise.race([child.exited, this.#stopped.promise])
-    // What is left in the pipes is small, and would be discarded if it waited for a slow reader.
+  #endBackpressure(): void {
     this.#isEnding = true
     this.#drained?.resolve()
-    const { stopReason } = process.sandboxed
-    if (typeof reason !== 'string') return this.#reportExit(await process.exited, stopReason)
-    this.#writer.write({ event: 'failed', message: `the command was stopped: ${reason}` })
-    // An interactive shell ignores SIGTERM.
-    if (hasTerminal) child.kill('SIGHUP')
-    const graceMs = stopTimeoutMsOf(fnSettings(this.route.fn.annotations))
-    await process.stop(Math.min(graceMs, lastGraceMsMax))
   }
 
-  #reportExit(exit: Exit, stopReason: string | undefined): void {
-    if (exit.nodeMemory !== undefined) {
-      const message = `the command was stopped: ${exit.nodeMemory}`
-      return this.#writer.write({ event: 'failed', message })
-    }
-    if (stopReason !== undefined) {
-      const note = `fnd: the command was stopped, because ${stopReason}\n`
-      this.#writer.write({ event: 'stderr', data: Buffer.from(note).toBase64() })
-    }
-    this.#writer.write(exitEventOf(exit))
+  #note(line: string): void {
+    this.#writer.write({ event: 'stderr', data: Buffer.from(line).toBase64() })
+  }
+
+  async #report(result: CommandResult, canEnter: CommandPlan['canEnter']): Promise<void> {
+    const fail = (reason: string): void =>
+      this.#writer.write({ event: 'failed', message: `the command was stopped: ${reason}` })
+    if ('cutOff' in result) return fail(result.cutOff)
+    const { exit, stopReason } = result
+    if (exit.nodeMemory !== undefined) return fail(exit.nodeMemory)
+    if (stopReason !== undefined)
+      this.#note(`fnd: the command was stopped, because ${stopReason}\n`)
+    const code = exitCodeOf(exit)
+    const hasFailedItself = code > 0 && !isSignalCode(code) && stopReason === undefined
+    const hint = hasFailedItself && (await canEnter?.()) ? { can_enter: true } : {}
+    this.#writer.write({ event: 'exit', code, out_of_memory: exit.outOfMemory, ...hint })
   }
 
   #check(): void {
@@ -185,16 +187,12 @@ export class OneOffCommand {
   }
 }
 
-/** A single argument with a space is a shell command line, as with ssh. */
-function lineOf(command: readonly string[]): string {
-  const [line = ''] = command
-  if (command.length > 1 || !/\s/.test(line)) return ['exec', ...command.map(shellQuote)].join(' ')
-  // Ctrl-C in a console would end the shell around it. A list of commands should end.
-  return /[;&|\n]/.test(line) ? line : `trap : INT; ${line}`
+/** Like a shell, it reports a signal as 128 plus its number. */
+function exitCodeOf({ code, signal }: Exit): number {
+  const number = constants.signals[signal as NodeJS.Signals] ?? Number(signal?.split(' ')[1])
+  return code ?? signalBase + number
 }
 
-/** Like a shell, it reports a signal as 128 plus its number. */
-function exitEventOf({ code, signal, outOfMemory }: Exit): ExecEvent {
-  const number = constants.signals[signal as NodeJS.Signals] ?? Number(signal?.split(' ')[1])
-  return { event: 'exit', code: code ?? 128 + number, out_of_memory: outOfMemory }
+function isSignalCode(code: number): boolean {
+  return code > signalBase && code <= signalBase + 64
 }

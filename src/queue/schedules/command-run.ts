@@ -5,6 +5,8 @@ export interface CommandRun {
   readonly callId: string
   /** A command line for a shell. */
   readonly command: string
+  /** Whether it runs in the container that serves, and not in a new one. */
+  readonly enters: boolean
   readonly env: Readonly<Record<string, string>>
   /** When the call became due, on the wall clock. */
   readonly dueMs: number

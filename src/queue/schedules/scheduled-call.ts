@@ -28,7 +28,7 @@ export function scheduledCall(
   { atMs, isManual }: Start,
   origin?: Origin,
 ): Submission {
-  const { name, cron, overlap = 'allow', platform, command } = schedule
+  const { name, cron, overlap = 'allow', platform, command, enter } = schedule
   const time = new Date(atMs).toISOString()
   const { type, body } = payloadOf(bodyOf(schedule, atMs))
   const isHttp = isHttpSchedule(schedule)
@@ -51,7 +51,7 @@ export function scheduledCall(
     fn,
     lines: isHttp || headers.has('host') ? requestLines(schedule, headers) : eventLines(headers),
     body,
-    instructions: { isManual, command, bearer: sendsSecret ? 'CRON_SECRET' : undefined },
+    instructions: { isManual, command, enter, bearer: sendsSecret ? 'CRON_SECRET' : undefined },
     options: {
       idempotencyKey: isManual ? undefined : `${name}\n${time}`,
       orderKey: overlap === 'allow' ? undefined : orderKeyOf(name),

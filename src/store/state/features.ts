@@ -8,6 +8,8 @@ import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { hostSetting } from '../../model/routing/hosts.ts'
 import { patternOf } from '../../model/routing/patterns.ts'
 import {
+  enteringSchedulesSince,
+  hasEnterField,
   isCommandSchedule,
   isExtendedSchedule,
   isScheduleKey,
@@ -181,6 +183,8 @@ function settingFeatures(kind: ObjectKind, written: Annotations, old: Annotation
     .filter(([key, text]) => key.startsWith(settingPrefix) && !isRemoval(text) && old[key] !== text)
     .map(([key, text]) => {
       const isSchedule = isScheduleKey(key)
+      if (isSchedule && hasEnterField(text))
+        return { name: 'schedules with enter', since: enteringSchedulesSince }
       if (isSchedule && isCommandSchedule(text))
         return { name: 'schedules with a command', since: scheduledCommandsSince }
       if (isSchedule && isExtendedSchedule(text)) {

@@ -98,6 +98,7 @@ export const samples: readonly Sample[] = [
   ['POST /fnd/v1/fns/{fn}/certificates', 'deploy app'],
   ['POST /fnd/v1/fns/{fn}/test', 'deploy app', { headers: { 'Fn-Invoke-Type': 'detached' } }],
   ['POST /fnd/v1/fns/{fn}/exec', 'deploy app', { command: ['true', 'SECRET'] }],
+  ['POST /fnd/v1/fns/{fn}/enter', 'deploy app', { command: ['true', 'SECRET'] }],
   ['POST /fnd/v1/fns/{fn}/exec/1-unknown/input', 'deploy app', { offset: 0 }],
   ['GET /fnd/v1/apps/{appId}/deploys', 'read app'],
   ['POST /fnd/v1/apps/{appId}/rollback', 'deploy app', {}],

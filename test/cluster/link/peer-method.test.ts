@@ -34,7 +34,7 @@ const methodsSince: Readonly<Record<number, string>> = {
       volume.collect-files volume.replace volume.rescued-files`,
   9: 'node.network offsite.was-down service.start-result service.written',
   10: 'app.names port.found port.state volume.merge',
-  11: `commands.running port.check-primary
+  11: `commands.running exec.containers exec.enter port.check-primary
       app.starts deploy-lock.uses rollouts.stop-replaced service.first-failures
       volume.snapshot-app volume.snapshot-together
       volume.claim-uploads volume.collect-uploads volume.written-upload`,

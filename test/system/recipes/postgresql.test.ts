@@ -62,13 +62,14 @@ test('PostgreSQL gets new passwords, is dumped, restored in three ways and upgra
     reader.run(`fnd exec shop/db -- env PGPASSWORD=${one} psql -h db -U postgres -Atc 'SELECT 1' ||
       true`)
   const first = await password()
-  await reader.run(page.take('Change the password'))
+  const changePassword = page.take('Change the password')
+  await reader.run(changePassword)
   expect(await orders()).toBe('jam,tea')
   expect(await accepts(first)).toContain('password authentication failed')
 
   await reader.run('fnd secrets set shop POSTGRES_PASSWORD=too-early PGPASSWORD=too-early')
   expect(await accepts(await password())).toContain('password authentication failed')
-  await reader.run(page.take('If you are locked out'))
+  await reader.run(changePassword)
   expect(await accepts(await password())).toBe('1')
   expect(await orders()).toBe('jam,tea')
 

@@ -1,5 +1,8 @@
-/** `fnd exec`: runs a one-off command on the server, connected to this process's streams. */
+/** `fnd exec` and `fnd enter`: run a command on the server, connected to this process's streams. */
 import { CliError, CommandExit } from '../../../base/cli-error.ts'
+import { userPattern } from '../../../model/images/user.ts'
+import type { ExecEvent, ExecRequest } from '../../../wire/exec.ts'
+import type { RouteResponse } from '../../client.ts'
 import { fnArgumentHelp } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import { isUnknownRoute, tooOldError } from '../../provenance.ts'
@@ -19,31 +22,78 @@ export function addExec(program: CliCommand): void {
     .example('fnd exec shop/web -- sh', 'a shell in a new sandbox')
     .example('fnd exec shop/web -- node import.js < rows.csv', 'a script that reads a local file')
     .example("fnd exec shop/web -- 'pg_dump $DATABASE_URL' > dump.sql", 'variables of the service')
-    .run(run)
+    .run(exec)
 }
 
-async function run(session: Session, name: string, command: readonly string[]): Promise<void> {
-  const { client, terminal, host } = session
+export function addEnter(program: CliCommand): void {
+  program
+    .command('enter')
+    .description("run a command or a shell in a service's running container")
+    .usage('[options] <app/service> [-- <command...>]')
+    .argument('<app/service>', 'a service that runs from an image')
+    .argument(
+      '[command...]',
+      'a program and its arguments, or one quoted shell command line (default: a shell)',
+    )
+    .option('-u, --user <user>', "name or id, optionally with :group (default: the container's)")
+    .example('fnd enter shop/db', 'a shell')
+    .example('fnd enter shop/db -- psql -U postgres', 'a client that connects to localhost')
+    .example('fnd enter shop/db -- pg_dump -U postgres > shop.sql', 'a dump to a local file')
+    .example('fnd enter forge/gitea -u git -- gitea admin user list', 'as another user')
+    .run(enter)
+}
+
+async function exec(session: Session, name: string, command: readonly string[]): Promise<void> {
+  const { client } = session
   const { fn } = await requireFn(client, name)
+  const body = { command, terminal: terminalOf(session) }
+  const response = await client.open('POST /fnd/v1/fns/:fn_id/exec', { fn_id: fn.id, body })
+  await follow(session, { verb: 'exec', name, fnId: fn.id }, response)
+}
+
+async function enter(
+  session: Session,
+  name: string,
+  command: readonly string[],
+  { user }: { readonly user?: string },
+): Promise<void> {
+  const { client } = session
+  if (user !== undefined && !new RegExp(userPattern).test(user)) {
+    throw new CliError('usage', `"${user}" is not a user`, {
+      hint: 'write a name or an id, optionally with a group, as in: --user 1000:1000',
+    })
+  }
+  const { fn } = await requireFn(client, name)
+  const body = { command, user, terminal: terminalOf(session) }
+  const response = await client.open('POST /fnd/v1/fns/:fn_id/enter', { fn_id: fn.id, body })
+  await follow(session, { verb: 'enter', name, fnId: fn.id }, response)
+}
+
+/** Undefined if any stream is redirected, because a terminal would change the bytes. */
+function terminalOf({ terminal, host }: Session): ExecRequest['terminal'] {
   const hasTerminal = terminal.isInTty && terminal.isOutTty && terminal.isErrTty
-  const wanted = hasTerminal ? { ...windowSize(), type: host.env.TERM } : undefined
-  const response = await client.open('POST /fnd/v1/fns/:fn_id/exec', {
-    fn_id: fn.id,
-    body: { command, terminal: wanted },
-  })
+  const type = host.env.TERM
+  return hasTerminal ? { ...windowSize(), ...(type !== undefined && { type }) } : undefined
+}
+
+/** Connects the command to this process, and throws its exit code. */
+async function follow(
+  session: Session,
+  { verb, name, fnId }: Readonly<Record<'verb' | 'name' | 'fnId', string>>,
+  response: RouteResponse<`POST /fnd/v1/fns/:fn_id/${'exec' | 'enter'}`>,
+): Promise<never> {
+  const { client, terminal } = session
   if (!response.ok || response.body === null) {
     const failure = await client.failure(response)
     if (!isUnknownRoute(failure)) throw failure
-    throw tooOldError(client.url, 'for fnd exec')
+    throw tooOldError(client.url, `for fnd ${verb}`)
   }
-  using input = new Input(client, hasTerminal)
+  using input = new Input(client, terminalOf(session) !== undefined)
   for await (const line of response.lines(untilLost(response.body, input.refused))) {
-    if (line.event === 'started') input.sendTo({ fn_id: fn.id, exec_id: line.id })
+    if (line.event === 'started') input.sendTo({ fn_id: fnId, exec_id: line.id })
     else if (line.event === 'failed') throw new CliError('failed', line.message)
-    else if (line.event === 'exit') {
-      const note = "the command ran out of memory; raise the service's --memory"
-      throw new CommandExit(line.code, line.out_of_memory ? note : '')
-    } else await terminal.write(Buffer.from(line.data, 'base64'), line.event)
+    else if (line.event === 'exit') throw new CommandExit(line.code, exitNoteOf(line, name))
+    else await terminal.write(Buffer.from(line.data, 'base64'), line.event)
   }
   throw (
     (await input.refusal()) ??
@@ -51,6 +101,12 @@ async function run(session: Session, name: string, command: readonly string[]): 
       hint: 'check how far it got before you run it again',
     })
   )
+}
+
+function exitNoteOf(exit: Extract<ExecEvent, { event: 'exit' }>, name: string): string {
+  if (exit.out_of_memory) return "the command ran out of memory; raise the service's --memory"
+  if (!exit.can_enter) return ''
+  return `hint: this ran in a new container. To reach the service's processes, sockets and localhost, use: fnd enter ${name} -- <command>`
 }
 
 /** Ends when the stream breaks or falls silent, or when `signal` fires. */

@@ -37,11 +37,16 @@ export class ImageFiles {
     }
   }
 
-  async idsOf(user: string): Promise<UserIds> {
+  /** Undefined if the image's tables lack a name. */
+  async findIds(user: string): Promise<UserIds | undefined> {
     if (user === '') return { uid: 0, gid: 0 }
     const passwd = await this.#readTable('/etc/passwd')
     const groups = user.includes(':') ? await this.#readTable('/etc/group') : ''
-    const ids = userIdsOf(user, passwd, groups)
+    return userIdsOf(user, passwd, groups)
+  }
+
+  async idsOf(user: string): Promise<UserIds> {
+    const ids = await this.findIds(user)
     if (ids !== undefined) return ids
     const detail = `the image's USER ${user} is not in its /etc/passwd; use a numeric id`
     throw new FndError('init-failed', { detail })

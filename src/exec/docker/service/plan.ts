@@ -104,7 +104,7 @@ function wordsOf(line: string, stopSignal: string): string[] {
 }
 
 /** Undefined if a shell would do more to the line than to split it and remove its quotes. */
-function literalWordsOf(line: string): string[] | undefined {
+export function literalWordsOf(line: string): string[] | undefined {
   if (/^(?:\w+=|exec )/.test(line)) return undefined
   // The `*` in `listen_addresses=*` is not meant to match files.
   const word = /(?:=\*|[\w./:=@%+,-]|'[^']*'|"[^"$`\\]*")+/g

@@ -17,6 +17,7 @@ import { ServiceProcess } from '../../service/service-process.ts'
 import type { Container } from '../container.ts'
 import type { ContainerLimits, ServicePlan } from '../container-spec.ts'
 import { DockerError, type Engine } from '../engine.ts'
+import { ServiceContainer } from '../enter/service-container.ts'
 import type { ImageInfo } from '../images/images.ts'
 import type { ContainerLauncher, LaunchRequest } from '../launcher.ts'
 import { ContainerCommand } from './command.ts'
@@ -45,6 +46,7 @@ export interface ContainerServicesDeps extends CompletionDeps {
   readonly launcher: ContainerLauncher
   readonly images: { ensure(spec: FnSpec): Promise<ImageInfo> }
   readonly records: ServiceRecords
+  readonly onNotice: (detail: string) => void
 }
 
 /** The methods reject with `FndError`, `DockerError` or a system error. */
@@ -53,6 +55,8 @@ export class ContainerServices {
   readonly #hasShell = new WeakMap<ImageInfo, boolean>()
   readonly #readiness: ContainerReadiness
   readonly #imageIds = new Map<ServiceProcess, string>()
+  /** Those of instances and workers. */
+  readonly #containers = new Map<ServiceProcess, ServiceContainer>()
 
   constructor(deps: ContainerServicesDeps) {
     this.#deps = deps
@@ -61,6 +65,10 @@ export class ContainerServices {
 
   imagesInUse(): Iterable<string> {
     return this.#imageIds.values()
+  }
+
+  containersOf(fnId: string): ServiceContainer[] {
+    return [...this.#containers.values()].filter(({ spec }) => spec.fnId === fnId)
   }
 
   async startWeb(spec: StartSpec, id: string, signal: AbortSignal): Promise<Instance> {
@@ -85,6 +93,7 @@ export class ContainerServices {
       const history = records.startHistoryOf(spec)
       const options = { ...webOptionsOf(spec), id, signal, port, endpoint, history }
       const instance = await this.#readiness.start({ process, spec, image }, options)
+      this.#containers.get(process)?.markReady()
       if (spec.purpose === 'trial') await records.searchTrial(spec, process)
       for (const text of volumeWarningsOf(spec, image)) process.note(text)
       const exited = judged.then(() => instance.exited)
@@ -160,7 +169,12 @@ export class ContainerServices {
         watch = new LimitWatch(container, applied, text => started.note(text))
       }
       this.#imageIds.set(started, image.id)
-      void started.exited.then(() => this.#imageIds.delete(started))
+      if (spec.purpose === 'instance' || spec.purpose === 'worker')
+        this.#containers.set(started, new ServiceContainer(this.#deps, container, spec, id))
+      void started.exited.then(() => {
+        this.#imageIds.delete(started)
+        this.#containers.delete(started)
+      })
       return started
     } catch (cause) {
       await container.stop(failureGraceMsOf(spec, spec.purpose))

@@ -2,7 +2,7 @@
  * Adapts stdin and stdout of an attached container for the bridge, with backpressure both ways:
  * unread output stays in the function's pipe.
  */
-import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import type { Stdio } from './protocol.ts'
 
 /** Bytes of output that wait in memory for a slow reader. */
@@ -52,7 +52,7 @@ export class ContainerStdio {
 }
 
 /** Wraps a container's attach stream; `socket` is undefined if it is already closed. */
-export function stdinOf(socket: Socket | undefined): Stdio['stdin'] {
+export function stdinOf(socket: Duplex | undefined): Stdio['stdin'] {
   return {
     write: bytes =>
       new Promise((resolve, reject) => {
