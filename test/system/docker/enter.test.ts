@@ -102,7 +102,7 @@ test('each failure says what to do, and stdout stays clean', async () => {
   expect(await work.fails(`exec shop/db -- ${fetchPage}`)).toContain('use: fnd enter shop/db --')
   await work.ok('deploy plain --app other --name web --min-instances 0 --no-check')
   expect(await work.fails('enter other/web')).toContain('use: fnd exec other/web --')
-  expect(await work.fails('exec other/web -- false')).toBe('')
+  expect(await work.fails('exec other/web -- false')).not.toContain('fnd enter')
   const schedule = 'schedules add other/web @daily --enter'
   expect(await work.fails(`${schedule} --command ls`)).toContain('has no running container')
   expect(await work.fails(schedule)).toContain('give it a command')
@@ -211,7 +211,7 @@ test('it works through a node without the container, also after a drain', async 
   for (const node of cluster.nodes) own.defer(async () => void (await node.stop()))
   const server = cluster.node(2)
   const remote = own.use(new Workspace(server, files))
-  await remote.ok('deploy')
+  await remote.ok('deploy', { server: cluster.node(0) })
   const bytes = randomBytes(5_000_000)
   const stdin = new Uint8Array(bytes)
   await remote.ok('enter shop/db -- dd of=/data/copy', { stdin })

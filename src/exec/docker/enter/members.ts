@@ -36,16 +36,23 @@ export function membersOf(
 /**
  * The same search for a shell in the container, without the rule for parents. Its arguments are the
  * marker, the known sessions and the signals. It prints `session N` for each process that it finds.
+ * It uses only built-in commands, and relies on `read` dropping the NUL bytes between variables.
  */
 export const signalScript = `marker=$1 sessions=$2 signals=$3
 inspect() { read -r stat 2>/dev/null <"$1/stat" && set -- \${stat##*) } && state=$1 session=$4; }
+is_marked() {
+  while read -r text || [ "$text" ]; do
+    case $text in *"$marker"*) return 0 ;; esac
+  done <"$1/environ"
+  return 1
+}
 inspect /proc/1 && init=$session
 for dir in /proc/[0-9]*; do
-  grep -qsF "$marker" "$dir/environ" && inspect "$dir" && sessions="$sessions $session"
+  is_marked "$dir" 2>/dev/null && inspect "$dir" && sessions="$sessions $session"
 done
 for dir in /proc/[0-9]*; do
   inspect "$dir" && [ "$state" != Z ] && [ "$session" != "$init" ] || continue
   case " $sessions " in *" $session "*) echo "session $session" ;; *) continue ;; esac
   for signal in $signals; do kill -s "$signal" "\${dir#/proc/}" 2>/dev/null; done
 done
-command -v grep >/dev/null && echo done`
+echo done`

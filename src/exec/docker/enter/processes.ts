@@ -101,7 +101,7 @@ export class CommandProcesses {
     stream.destroy()
     if (text.endsWith('done'))
       return Array.from(text.matchAll(/^session (\d+)$/gm), ([, session]) => Number(session))
-    const detail = 'unless fnd runs as root on the host, the image needs /bin/sh and grep'
+    const detail = 'unless fnd runs as root on the host, the image needs /bin/sh'
     throw new FndError('enter-failed', { detail })
   }
 }

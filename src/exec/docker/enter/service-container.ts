@@ -29,8 +29,8 @@ export interface EnterOptions
 }
 
 const leftoverGraceMs = 2000
-/** How Docker and runc begin the text that takes the place of a command's output. */
-const startError = /^(?:OCI runtime exec failed|unable to (?:find|setup) (?:user|group))/
+/** How Docker and podman begin the text that takes the place of a command's output. */
+const startError = /^(?:OCI runtime exec failed|Error: .*OCI runtime|unable to (?:find|setup) (?:user|group))/
 
 export class ServiceContainer {
   readonly container: Container
@@ -140,7 +140,7 @@ export class ServiceContainer {
 }
 
 function startErrorOf(message: string): FndError {
-  const detail = /\bexec: (".*?)(?:: unknown)?$/s.exec(message)?.[1] ?? message
+  const detail = /\bexec: (".*?)(?:: unknown|: OCI runtime .*)?$/s.exec(message)?.[1] ?? message
   const isMissing = /executable file .*not found|\bstat .*no such file/s.test(message)
   return new FndError(isMissing ? 'enter-no-program' : 'enter-failed', { detail })
 }
