@@ -86,8 +86,11 @@ describe.each([
 
   test('binary input comes back whole, with separate streams and the exit code', async () => {
     const bytes = randomBytes(3_000_000)
-    const { command, result } = await enter('cat; id -u >&2; exit 42', { user: 'node' })
+    const { command, result } = await enter('cat; sleep 0.3; id -u >&2; exit 42', { user: 'node' })
     await command.input.write(bytes)
+    command.input.end()
+    // The requests that keep a command alive go on after the end of its input.
+    await command.input.write(new Uint8Array())
     command.input.end()
     const { stdout, ...rest } = await result
     expect(rest).toMatchObject({ kind: 'exit', code: 42, stderr: '1001\n' })
@@ -95,21 +98,24 @@ describe.each([
   })
 
   // podman itself drops output if a command exits with unread input.
-  test.each(kind === 'podman' ? [0] : [0, 8_000_000])('a receiver that stalls after the exit loses no output, with %d bytes of unread input', async inputBytes => {
-    const mark = `/tmp/${uniqueSeconds()}`
-    // Docker discards what is left two seconds after the exit.
-    const stall = enter(`until test -e ${mark}; do sleep 0.1; done; sleep 3`)
-    const stalled = stall.then(({ result }) => result).then(() => undefined)
-    // The reader stalls with as much unread output as the daemon and its pipes can hold.
-    const line = `while timeout 1 head -c 32768 /dev/zero; do n=$((n + 1)); done; echo $n >&2; touch ${mark}`
-    const { command, result } = await enter(line, { onOutput: () => stalled })
-    if (inputBytes > 0) void command.input.write(new Uint8Array(inputBytes))
-    const { stdout, stderr, ...end } = await result
-    expect(end).toMatchObject({ kind: 'exit', code: 0 })
-    const blocks = Number(/^\d+$/m.exec(stderr)?.[0])
-    expect(stdout.length).toBeGreaterThanOrEqual(blocks * 32_768)
-    expect(stdout.length).toBeLessThan(8 * 2 ** 20)
-  })
+  test.each(kind === 'podman' ? [0] : [0, 8_000_000])(
+    'a receiver that stalls after the exit loses no output, with %d bytes of unread input',
+    async inputBytes => {
+      const mark = `/tmp/${uniqueSeconds()}`
+      // Docker discards what is left two seconds after the exit.
+      const stall = enter(`until test -e ${mark}; do sleep 0.1; done; sleep 3`)
+      const stalled = stall.then(({ result }) => result).then(() => undefined)
+      // The reader stalls with as much unread output as the daemon and its pipes can hold.
+      const line = `while timeout 1 head -c 32768 /dev/zero; do n=$((n + 1)); done; echo $n >&2; touch ${mark}`
+      const { command, result } = await enter(line, { onOutput: () => stalled })
+      if (inputBytes > 0) void command.input.write(new Uint8Array(inputBytes))
+      const { stdout, stderr, ...end } = await result
+      expect(end).toMatchObject({ kind: 'exit', code: 0 })
+      const blocks = Number(/^\d+$/m.exec(stderr)?.[0])
+      expect(stdout.length).toBeGreaterThanOrEqual(blocks * 32_768)
+      expect(stdout.length).toBeLessThan(8 * 2 ** 20)
+    },
+  )
 
   test('a stop ends its children and daemons, and no other command', async () => {
     const [own, foreign] = [uniqueSeconds(), uniqueSeconds()]

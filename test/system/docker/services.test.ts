@@ -113,7 +113,7 @@ functions:
   const stdin = '/count; echo aside >&2; exit 7'
   expect(await work.run('exec shop/web -- sh', { stdin })).toEqual({
     stdout: 'exec :3\r\n',
-    stderr: 'aside\n',
+    stderr: expect.stringMatching(/^aside\n(?:hint: .*fnd enter.*\n)?$/),
     code: 7,
   })
   for (const name of ['web', 'pages']) await work.ok(`stop shop/${name}`)

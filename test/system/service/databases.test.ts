@@ -9,6 +9,7 @@ import { makeDeb } from '../../../packaging/deb.ts'
 import { binary } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { serviceImageOf } from '../docker/service-images.ts'
+import { countSleepers, sleepersLine, uniqueSeconds } from '../docker/sleepers.ts'
 import { runSteps, storyMs } from '../story.ts'
 import { firstBootMs, Machine } from './machine.ts'
 
@@ -145,6 +146,18 @@ async function deployProject(): Promise<void> {
 }
 
 /** A restart of the servers keeps their data. */
+/** The unit must leave fnd the capabilities to find and signal the processes of another user. */
+async function enterDatabase(): Promise<void> {
+  const enter = 'fnd enter shop/db --user postgres --'
+  expect(await machine.run(`${enter} psql -Atc 'SELECT current_user'`)).toBe('postgres')
+  const seconds = uniqueSeconds()
+  await machine.write('sleepers', `exec ${enter} '${sleepersLine(seconds)}'`)
+  await machine.run('systemd-run --unit sleepers sh "$PWD/sleepers"')
+  await until(() => countSleepers(seconds) === 3, 'the command runs', waitMs)
+  await machine.run('systemctl kill --signal KILL sleepers')
+  await until(() => countSleepers(seconds) === 0, 'its processes are gone', waitMs)
+}
+
 async function restartServers(): Promise<void> {
   const before = await databases()
   await whileWriting(() => machine.run('fnd restart shop/db; fnd restart shop/broker'))
@@ -213,6 +226,7 @@ test(
   async () => {
     await runSteps([
       deployProject,
+      enterDatabase,
       restartServers,
       crashFnd,
       upgradeByInstall,

@@ -57,8 +57,12 @@ export class EnteredCommand {
     this.#earlierMemoryKills = containerOutOfMemoryKills(spawner.container.pid)
     const stdin = stdinOf(spawned.stream)
     this.input = {
-      // A command that has closed its input is treated like one that does not read it.
-      write: bytes => stdin.write(bytes).catch(() => undefined),
+      async write(bytes) {
+        // A write after the end, even an empty one, would close the socket, which has the output too.
+        if (bytes.length === 0 || spawned.stream.writableEnded) return
+        // A command that has closed its input is treated like one that does not read it.
+        await stdin.write(bytes).catch(() => undefined)
+      },
       // The daemon would close the output of a terminal together with its input.
       end: () => (options.hasTerminal ? undefined : stdin.end()),
       resize: ({ rows, columns }) =>

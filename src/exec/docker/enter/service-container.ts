@@ -30,7 +30,8 @@ export interface EnterOptions
 
 const leftoverGraceMs = 2000
 /** How Docker and podman begin the text that takes the place of a command's output. */
-const startError = /^(?:OCI runtime exec failed|Error: .*OCI runtime|unable to (?:find|setup) (?:user|group))/
+const startError =
+  /^(?:OCI runtime exec failed|Error: .*OCI runtime|unable to (?:find|setup) (?:user|group))/
 
 export class ServiceContainer {
   readonly container: Container
