@@ -69,7 +69,7 @@ export class CliError extends Error {
   }
 }
 
-/** Ends `fnd exec` or `fnd enter` with the exit code of the remote command. The message may be empty. */
+/** Ends `fnd exec` or `fnd enter` with the remote command's exit code. The message may be empty. */
 export class CommandExit extends Error {
   override readonly name = 'CommandExit'
   readonly code: number

@@ -1,6 +1,6 @@
 /**
- * Makes a shell line fail if any command of a pipeline fails, so that `pg_dump | gzip` is no success
- * without a dump. The `/bin/sh` of Debian 12 and Ubuntu 24.04 has no `pipefail`. Pure.
+ * Makes a shell line fail if any command of a pipeline fails, so that `pg_dump | gzip` is no
+ * success without a dump. The `/bin/sh` of Debian 12 and Ubuntu 24.04 has no `pipefail`. Pure.
  */
 import { shellQuote } from '../base/text.ts'
 

@@ -74,7 +74,7 @@ export interface Formation {
 export type CommandResult =
   /** `stopReason` is set if the gate of its volume has stopped it. */
   | { readonly exit: Exit; readonly stopReason?: string | undefined }
-  /** It has no exit code. The text follows "because". `isPlanned` means that fnd has caused this. */
+  /** Why it has no exit code, to follow "because". `isPlanned` means that fnd has caused that. */
   | { readonly cutOff: string; readonly isPlanned?: boolean }
 
 /** A one-off or scheduled command, in a sandbox or container of its own or in a running one. */

@@ -5,8 +5,8 @@ const spawnPollMs = 50
 const spawnMsMax = 30_000
 
 /**
- * Waits until the process of a started exec exists, because the daemon responds before that. Returns
- * its pid on the daemon's host, or 0 if it could not be created or the daemon has forgotten the pid.
+ * Waits until the process of a started exec exists, because the daemon responds before that.
+ * Returns its pid on the daemon's host, or 0 if it could not be created or podman has forgotten it.
  * podman reports an exit code even before the start, so that counts only once `hasReacted` is true.
  */
 export async function waitForExecPid(

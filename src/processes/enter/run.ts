@@ -41,7 +41,7 @@ function resultOf(deps: ContainersDeps, target: ServiceContainer, end: EnteredEn
   return { cutOff: planned ?? 'its container has ended', isPlanned: planned !== undefined }
 }
 
-/** Undefined if the container has crashed or failed its checks, which the command may have caused. */
+/** Undefined if the container has crashed or failed its checks, perhaps because of the command. */
 function whyStopped(
   { cluster, exec, isDraining }: ContainersDeps,
   { spec, container }: ServiceContainer,

@@ -60,7 +60,7 @@ export function launchNew(
     return {
       input: sandboxed.input ?? stdio,
       ended: sandboxed.child.exited.then(async () => {
-        // What is left in the pipes is small, and would be discarded if it waited for a slow reader.
+        // The little that is left in the pipes would be discarded if it waited for a slow reader.
         onExiting()
         const { stopReason } = sandboxed
         return { exit: await process.exited, stopReason }

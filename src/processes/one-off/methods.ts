@@ -23,7 +23,7 @@ export const execStartMethod = new PeerDownload('exec.start', {
   response: is.unknown,
 })
 
-/** This is no field of `exec.start`, because an older node would ignore that and start a container. */
+/** An older node would ignore a new field of `exec.start`, and start a second container. */
 export const enterMethod = new PeerDownload('exec.enter', {
   request: is.objectOf<EnterRequest>({
     fnId: is.text,

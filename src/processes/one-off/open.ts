@@ -1,4 +1,4 @@
-/** Wires `fnd exec` and `fnd enter`. Their code is loaded when this node first gets such a request. */
+/** Wires `fnd exec` and `fnd enter`. Their code is loaded at this node's first such request. */
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { EnterRequest, ExecInput, ExecRequest } from '../../wire/exec.ts'
 import type { OneOffDeps } from './dispatch.ts'

@@ -157,7 +157,7 @@ test('a command outlasts snapshots, and ends with its client or its container', 
   expect(await second.caller.exited).toBe(1)
 })
 
-test('it starts a service that has scaled to zero, and keeps that from stopping as idle', async () => {
+test('it starts a service that has scaled to zero, and keeps that running', async () => {
   const { id } = await work.json('fns show shop/web')
   const filters = { label: [`fnd.io/fn-id=${id}`] }
   const isIdle = async () => (await daemon.docker.listContainers({ filters })).length === 0
@@ -168,7 +168,7 @@ test('it starts a service that has scaled to zero, and keeps that from stopping 
   expect((await runSchedule('shop/web', 'own')).code).toBe(0)
 })
 
-test('a scheduled dump works inside, and fails beside the server although gzip succeeds', async () => {
+test('a scheduled dump works inside, and fails beside the server in spite of gzip', async () => {
   expect((await runSchedule('shop/db', 'beside')).stderr).toContain('exit code 1')
   expect((await runSchedule('shop/db', 'inside')).code).toBe(0)
   expect(await work.ok('enter shop/db -- zcat /data/dump.gz')).toBe('hello from httpd')

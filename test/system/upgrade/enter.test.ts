@@ -6,7 +6,7 @@ import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImages } from '../docker/service-images.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
-test('fnd enter and its schedules are refused until the node with the container is upgraded', async () => {
+test('entering is refused until the node with the container is upgraded', async () => {
   await using resources = new AsyncDisposableStack()
   const daemon = resources.use(await Daemon.start({ bridge: true }))
   await makeServiceImages(daemon.docker, ['httpd'])

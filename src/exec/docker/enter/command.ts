@@ -58,7 +58,7 @@ export class EnteredCommand {
     const stdin = stdinOf(spawned.stream)
     this.input = {
       async write(bytes) {
-        // A write after the end, even an empty one, would close the socket, which has the output too.
+        // Even an empty write after the end would close the socket, and with it the output.
         if (bytes.length === 0 || spawned.stream.writableEnded) return
         // A command that has closed its input is treated like one that does not read it.
         await stdin.write(bytes).catch(() => undefined)

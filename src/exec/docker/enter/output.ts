@@ -81,7 +81,7 @@ export class ExecOutput {
     return text.trim()
   }
 
-  /** Lifts the backpressure whenever `mayHaveExited` says so. Resolves when the stream is closed. */
+  /** Lifts the backpressure whenever `mayHaveExited` says so, until the stream is closed. */
   async readAheadAfterExit(mayHaveExited: () => Promise<boolean>): Promise<void> {
     while (!this.#isClosed) {
       await Bun.sleep(exitPollMs)
