@@ -1,7 +1,8 @@
 /**
  * Sends TCP through a published port and through nginx's stream proxy, to the same servers:
  * queries to PostgreSQL, and downloads and short connections to an HTTP server. It then floods the
- * port with connections, and measures the calls of another app.
+ * port with connections, and measures the calls of another app. At last it floods the leader of
+ * three nodes, and counts the elections.
  *
  * npm run bench -- published [--rounds N] [--seconds S]
  */
@@ -10,6 +11,7 @@ import { parseArgs } from 'node:util'
 import { sessionPids } from '../src/exec/process/proc.ts'
 import { listeningPorts } from '../src/exec/process/sockets/listeners.ts'
 import { findPostmasters } from '../src/exec/readiness/postgres.ts'
+import { LocalCluster } from '../test/cluster-e2e/local-cluster.ts'
 import { Workspace } from '../test/deploy/workspace.ts'
 import { Fnd } from '../test/e2e/fnd.ts'
 import { freePort } from '../test/launcher.ts'
@@ -111,4 +113,22 @@ for (const [name, load] of [
   const value = await timeCallsDuring(load())
   figures.push({ name, value, unit: 'ms at p99', isLowerBetter: true })
 }
+
+/** The nodes share this machine, so the first one, which leads, gets the port. */
+async function countElectionsDuringFlood(): Promise<number> {
+  await using cluster = await LocalCluster.prepare(3)
+  const leader = cluster.node(0)
+  const address = await newAddress()
+  await leader.start()
+  using operator = new Workspace(leader)
+  await operator.ok(`deploy ${user.dir}/files --app shop --publish ${address}:9000`)
+  for (const other of cluster.nodes.slice(1)) await other.start()
+  await cluster.waitUntilHealthy()
+  const before = await leader.metric('fnd_raft_term')
+  await Bun.$`wrk -t 2 -c 2000 -d 20 -H ${'Connection: close'} http://${address}/`.quiet()
+  return (await leader.metric('fnd_raft_term')) - before
+}
+
+const value = await countElectionsDuringFlood()
+figures.push({ name: 'elections in a flood of 20 s', value, unit: '', targetMax: 0 })
 printFigures(figures)
