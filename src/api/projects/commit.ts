@@ -46,7 +46,8 @@ export async function commitProject(
   const isApp = new Map<string, boolean>()
   for (const { name, detect } of input.functions) {
     const trial = trials.get(name)
-    // The start of a function's image does not show whether it has its own routes.
+    // Only a service's trial start shows whether it has its own routes. That of an image which runs
+    // as a function does not.
     if (trial && (!detect || trial.isService)) isApp.set(name, trial.isApp)
   }
   await waitForOtherDeploy(deps, request, input.name)
@@ -59,7 +60,7 @@ export async function commitProject(
   await recordCompletion(deps, input)
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
   if (plan.changedFns.length === 0) await deps.adminRequest.reviewUnchanged(plan.app.id)
-  // A later change may replace these while the services start.
+  // The versions are read now, because a later change may replace them while the services start.
   const stored = plan.fns.map(fn => ({ id: fn.id, name: fn.name, version: versionOf(deps, fn) }))
 
   const timing = { sinceMs, signal: request.signal }
@@ -73,7 +74,8 @@ export async function commitProject(
   const last =
     withHttp.length > 0 ? await proposePlan(deps, () => new Plan(deps, part, known)) : undefined
 
-  // A deploy that is repeated after a failure changes nothing, and must fail as well.
+  // The client checks unchanged services too: a deploy that is repeated after a failure changes
+  // nothing, and must fail as well.
   deps.adminRequest.rollouts.includeInCheck(
     [...plan.fns, ...otherMembersOf(deps, plan)].map(({ id }) => id),
   )
@@ -140,7 +142,7 @@ function requireStored({ state }: Deps, id: string): Fn {
   return fn
 }
 
-/** What was deployed may have become a version beside the current one. */
+/** Finds the version with the deployed content, which may be a canary beside the current one. */
 function versionOf(deps: Deps, wanted: Fn): Version {
   const versions = deps.state.versions(requireStored(deps, wanted.id))
   const current = currentOf(versions)
@@ -150,7 +152,7 @@ function versionOf(deps: Deps, wanted: Fn): Version {
 
 interface Deployed extends Pick<Plan, 'formerSources'> {
   readonly fn: Fn
-  /** As it was when the deploy was stored. */
+  /** The version as it was when the deploy was stored. */
   readonly version: Version
   readonly triggerId: string | undefined
   readonly start: Trial | undefined

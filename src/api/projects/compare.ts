@@ -61,7 +61,10 @@ export function differences(old: Stored, wanted: Stored): string[] {
   return [...lines, ...networkDifferences(old, wanted)]
 }
 
-/** The markers mean nothing to a reader, and the others have lines of their own. */
+/**
+ * Annotations that the generic comparison skips. The markers mean nothing to a reader, and
+ * `networkDifferences` reports the others.
+ */
 const unlistedKeys = [
   isolatedSetting,
   allowFromSetting,
@@ -71,7 +74,7 @@ const unlistedKeys = [
   sharedPortMarker,
 ]
 
-/** These values are shown, since who is admitted is no secret and is what a reviewer looks for. */
+/** Shows the values of the network settings, which are not secret and which a reviewer needs. */
 function networkDifferences(old: Stored, wanted: Stored): string[] {
   const textsOf = ({ annotations = {} }: Stored) => {
     const { isIsolated, allowFrom } = appNetworkOf({ annotations })
@@ -111,7 +114,10 @@ export function withRemovals<T extends Maps>(input: T, old: Stored): T {
   }
 }
 
-/** An omission must not open a function or an app, start a function or queue, or lift a quota. */
+/**
+ * Annotations that `prune` keeps. An omission must not open a function or an app, start a function
+ * or queue, or lift a quota.
+ */
 const unprunable = [
   imageVolumesSetting,
   digestSetting,
@@ -126,7 +132,7 @@ const unprunable = [
   serviceNamesMarker,
 ]
 
-/** Deploys write some annotations themselves. */
+/** Deploys write the `fnd-deploy/` annotations themselves, so `prune` keeps those too. */
 function isPrunable(key: string): boolean {
   return !unprunable.includes(key) && !key.startsWith('fnd-deploy/')
 }

@@ -11,8 +11,9 @@ export function triggerNameOf({ name }: Pick<Fn, 'name'>): string {
 }
 
 /**
- * The stored trigger that stays in that role. Other triggers may have been added by hand, as for a
- * second domain. A function that specifies no path keeps its current one, unless it is pruned.
+ * Finds the stored trigger that remains the function's default trigger. Other triggers may have
+ * been added by hand, as for a second domain. A function that specifies no path keeps its current
+ * one, unless it is pruned.
  */
 export function findKeptTrigger(
   { is_single: isSingle, prune }: ProjectInput,

@@ -1,4 +1,4 @@
-/** What a deploy needs to know so that a replica group's member that is down does not fail it. */
+/** Looks up replica group members, so that one that was already down does not fail a deploy. */
 
 import type { Fn } from '../../model/objects.ts'
 import { areInOneGroup, replicaGroupOf } from '../../model/services/replica-groups.ts'
@@ -23,7 +23,10 @@ export async function findDownMembers(deps: Deps, name: string): Promise<DownMem
   return new Map(down.filter(([id]) => (state.fn(id)?.createdMs ?? 0) < beganMs))
 }
 
-/** The client judges a member by the state of its whole group. */
+/**
+ * Returns all members of the plan's replica groups, because the client judges a member by the state
+ * of its whole group.
+ */
 export function otherMembersOf({ state }: Deps, { app, fns }: Plan): Fn[] {
   const members = fns.filter(fn => replicaGroupOf(fn.annotations))
   if (members.length === 0) return []

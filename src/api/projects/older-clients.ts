@@ -1,6 +1,7 @@
 /**
- * A client cannot mean to remove a setting that it does not know. Otherwise, one deploy by a
- * colleague with an older fnd would unmount a volume, or change a broker's host name. Pure.
+ * Keeps the stored settings that an older client does not know, and so cannot mean to remove.
+ * Otherwise, one deploy by a colleague with an older fnd would unmount a volume, or change a
+ * broker's host name. Pure.
  */
 
 import { mountText, namedMounts } from '../../model/container-setting-types.ts'
@@ -30,19 +31,23 @@ export function withUnknownSettings(
     const missing = keys.filter(key => key in stored && !(key in given))
     if (missing.length === 0) return fn
     onKept(fn.name)
-    // A newer client implies this value, and its removal would restart the service.
+    // A newer client implies `init: false`, and removing it would restart the service.
     if (stored[initKey] === 'false' && !(initKey in given)) missing.push(initKey)
     const kept = Object.fromEntries(missing.map(key => [key, JSON.parse(stored[key] ?? '""')]))
     const mounts = missing.includes(optionsKey) && mountsWithOptions(given, stored)
     return { ...fn, annotations: { ...given, ...kept, ...mounts } }
   }
   const rest = input.rest && { ...input.rest, functions: input.rest.functions.map(complete) }
-  // Such a client sends a service in several steps, and a seed must not run in each of them.
+  // An older client sends a service in several steps, and a service that has finished, such as a
+  // database seed, must not run again in each of them.
   const functions = input.functions.map(fn => ({ keep_finished: true, ...complete(fn) }))
   return { ...input, functions, ...(rest && { rest }) }
 }
 
-/** The client sends plain files for a synced volume, and a volume of its own for a subpath. */
+/**
+ * Keeps the stored mounts that have options. An older client sends plain files in place of a synced
+ * volume, and a separate volume in place of a subpath.
+ */
 function mountsWithOptions(
   given: Readonly<Record<string, unknown>>,
   stored: Fn['annotations'],

@@ -63,7 +63,7 @@ const all = { after: '', limit: 2 ** 31 - 1 }
 /** The ids of what a plan creates. The container of a trial start has them in its variables. */
 export interface NewIds {
   readonly appId: string | undefined
-  /** By name. */
+  /** By the name of the function. */
   readonly fnIds: ReadonlyMap<string, string>
 }
 
@@ -72,7 +72,7 @@ export interface Known {
   /** By the name of a function: whether its code has its own routes. */
   readonly isApp?: ReadonlyMap<string, boolean>
   readonly ids?: NewIds | undefined
-  /** The functions have just been stored, and stay as they are. */
+  /** Plans only triggers, because the functions have just been stored and stay as they are. */
   readonly onlyTriggers?: boolean
 }
 
@@ -86,13 +86,13 @@ export class Plan {
   readonly fns: Fn[] = []
   /** The functions whose instances will differ, as they will be. */
   readonly changedFns: Fn[] = []
-  /** Not among the commands, because the functions need Redis already for their trial start. */
+  /** The change to Redis. It is not in `commands`, because trial starts already need Redis. */
   readonly redis: 'enable' | 'disable' | undefined
   /** By the id of a function: the trigger whose address the deploy reports. */
   readonly mainTriggerIds = new Map<string, string>()
-  /** By the id of a trigger that the plan changes. */
+  /** The source that each changed trigger had before, by the id of the trigger. */
   readonly formerSources = new Map<string, string>()
-  /** The services that hand their volumes over to one of another name. */
+  /** Pairs of a renamed service and the successor that takes over its volumes. */
   readonly renamed: readonly [former: Fn, successor: Fn][]
   readonly #deps: PlanDeps
   readonly #known: Known
@@ -212,7 +212,7 @@ export class Plan {
     return fn
   }
 
-  /** New values make a version, so that a rollback can bring the former ones back. */
+  /** New secret values create a version, so that a rollback can restore the former values. */
   #writeSecrets(command: SecretsCommand, fn: Fn, old: Fn | undefined): void {
     if (old === undefined || this.#deps.state.clusterVersion() < deployRecordsSince) {
       this.#writes.push(command)
@@ -362,7 +362,7 @@ export class Plan {
     if (this.input.is_single) {
       this.#writeTrigger(fn, trigger, { type: 'trigger.update', id: old.id, atMs, patch })
     } else {
-      // It is created again under the same id, so that two triggers can swap sources.
+      // The trigger is recreated under the same id, so that two triggers can swap sources.
       this.#removeTrigger(old)
       this.#writeTrigger(fn, trigger, { type: 'trigger.create', trigger })
     }
@@ -377,7 +377,7 @@ export class Plan {
   }
 
   #writeTrigger(fn: Fn, trigger: Trigger, command: ObjectCommand): void {
-    // A single trigger can conflict only with those that are stored.
+    // A single deploy has one trigger, which can conflict only with stored triggers.
     if (this.input.is_single) {
       checkPathIsFree(this.#deps.state, trigger)
       checkAddress(this.#deps, trigger)

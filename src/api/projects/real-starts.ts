@@ -52,7 +52,10 @@ export interface RealStarts {
   readonly error: FndError | undefined
 }
 
-/** It includes unchanged services, because a project may be deployed again after a failure. */
+/**
+ * Waits for the starts of the services that have no trial start. Unchanged services are included,
+ * because a project may be deployed again after a failure.
+ */
 export async function checkRealStarts(
   deps: Deps,
   plan: Plan,
@@ -83,7 +86,8 @@ export async function checkRealStarts(
           ),
         )
     } catch (error) {
-      // An image that exposes a port is meant to be a service, and its data waits for a correction.
+      // An image that exposes a port is meant to be a service. It is not turned into a function, so
+      // its data stays until the user corrects the deploy.
       const failure = error instanceof FndError ? error.failure : undefined
       if (asFunction === undefined || failure?.exposed?.length !== 0)
         throw blameFn(input, name, error)
@@ -151,7 +155,8 @@ function startsOnlyForReal(deps: Deps, fn: Fn): boolean {
 function scopeOf(plan: Plan, fn: Fn, trial: ImageMode | undefined): StartQuery['scope'] {
   if (trial?.asFunction) return 'rollout'
   if (!opensAnyPort(fn)) return trial?.isPostponed ? 'start' : 'repair'
-  // An earlier step may have stored it unchecked, and only a start shows that it needs a trigger.
+  // An earlier step may have stored the service unchecked, and only a start shows whether it needs
+  // a trigger.
   return refusesVisitors(fn) || plan.mainTriggerIds.has(fn.id) ? 'start' : 'rollout'
 }
 
@@ -161,10 +166,11 @@ function realStartOf(deps: Deps, query: StartQuery, mayUseNode: boolean): StartM
   const start = async (own: StartQuery): Promise<Attempt<StartResult>> => {
     const attempt = await attemptOf(deps.waitForStart(own))
     if (attempt.error) return attempt
-    // Otherwise only the client needs the result of a rollout, and follows it.
+    // The server waits for a rollout only if its failure may call for a start on Node. Otherwise
+    // only the client needs the result, and follows the rollout itself.
     if (attempt.result === undefined)
       return mayUseNode && query.scope !== 'repair' ? waitForRollout(deps, own) : attempt
-    // A service that responds is restarted for a try only if it is new, and nobody depends on it.
+    // A service that responds is restarted on Node only if it is new, so nobody depends on it.
     return deps.state.currentVersion(fn).number === 1 ? attempt : { result: attempt.result }
   }
   return {
@@ -172,7 +178,8 @@ function realStartOf(deps: Deps, query: StartQuery, mayUseNode: boolean): StartM
     async startOnNode({ result }) {
       const sinceMs = performance.now()
       await updateFn(deps, fn, { annotations: onNodeAnnotations })
-      // If the first start runs, a rollout replaces it, and the status of the second is needed.
+      // If the first start is running, a rollout replaces it. The scope `rollout` waits for that,
+      // because the HTTP status of the second start is needed.
       return start({ ...query, sinceMs, scope: result ? 'rollout' : 'start' })
     },
     restoreRuntime() {
@@ -194,7 +201,7 @@ async function waitForRollout(
   // The loss of the leader fails no deploy: the client goes on following the rollout.
   const end = await rollouts.waitFor([fn.id], signal).catch(ignoreOperational)
   if (end !== 'failed') return {}
-  // With another id, the failure is that of a later change.
+  // A rollout with another id belongs to a later change, so its failure does not count.
   const own = (await rollouts.list(fn.appId)).find(
     one => one.fn_id === fn.id && one.id === rollout.id,
   )

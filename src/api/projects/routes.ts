@@ -50,7 +50,8 @@ export function projectsApi(
       const deps = withAdminRequest(shared, request)
       if (!body.dry_run) await waitForOtherDeploy(deps, request, body.name)
       const draft = await draftPlan(deps, body)
-      // A dry run passes no rules, and precedes a deploy in several requests.
+      // The rules do not run in a dry run, which precedes a deploy of several requests. Checking
+      // aliases here refuses such a deploy before its first step.
       checkAliases(draft.fns)
       const kept = pruneOnlyChanges(deps, draft)
       if (body.check_required) checkRequired(deps, draft)
@@ -64,7 +65,8 @@ export function projectsApi(
       checkPlan(deps, draft)
       // The starts of many functions can take longer than the connection's idle timeout.
       holdConnection(request)
-      // The client repeats the request after its question, and nothing should run twice.
+      // The client repeats the request after asking its user to confirm. The review therefore comes
+      // first, so that nothing runs twice.
       if (deps.adminRequest.asksFirst)
         await deps.adminRequest.review({ type: 'batch', commands: draft.commands })
       announceRestarts(deps, draft)
@@ -82,7 +84,7 @@ export function projectsApi(
       }
       const { changes, functions, error } = await commitProject(deps, tried, draft.newIds)
       if (error !== undefined) return storedFailure(request, error)
-      // What was stored ahead of the trial starts is no longer a change in the last plan.
+      // Enabling Redis changed the app before the trial starts, so only the draft lists that.
       const ofApp = (draft.redis === 'enable' ? draft.changes : changes).filter(isAppChange)
       const warnings = [...tried.trials].flatMap(([name, { warning }]) =>
         warning === undefined ? [] : body.is_single ? warning : `${name}: ${warning}`,
@@ -105,11 +107,12 @@ export function storedFailure(request: Request, error: FndError): JsonResponse<n
   return errorResponseTo(request, error) as JsonResponse<never>
 }
 
-/** A plan needs the current state, and the manifests, which decide defaults and paths. */
+/** Plans after fetching the latest state and the manifests, which decide defaults and paths. */
 export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> {
   await deps.readBarrier.linearize()
   await fetchBundles(deps, input.functions)
-  // The rules would refuse so much memory for a function before a trial start could tell.
+  // An image with more memory than a function may have is taken for a service at once. Otherwise
+  // the rules would refuse it before a trial start could detect its mode.
   const functions = input.functions.map(fn =>
     fn.detect && (fn.memory ?? 0) > functionMemoryMbMax
       ? { ...withOwnCommand(fn), is_app: true, detect: false }
@@ -136,7 +139,10 @@ function completeForOlderClient({ state, adminRequest }: Deps, input: ProjectInp
   return completed
 }
 
-/** A rule checks this too, but not in a dry run, which comes before the first step of a deploy. */
+/**
+ * Refuses a dependency cycle. A rule checks this too, but not in the dry run that comes before the
+ * first step of a deploy.
+ */
 function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
   const dependants = fns.filter(fn => dependenciesOf(fn).length > 0)
   if (dependants.length === 0) return
@@ -161,7 +167,7 @@ export function announceRestarts(deps: Deps, { app, commands, redis, input }: Pl
   deps.adminRequest.announceRestarts([...commands, ...ofRedis], { isDry: input.dry_run === true })
 }
 
-/** A new app is created first. Both stay if the deploy fails later. */
+/** Creates the app first if it is new. The app and its Redis stay if the deploy fails later. */
 export async function enableRedis(deps: Deps, { app, commands }: Plan): Promise<void> {
   const { state, adminRequest } = deps
   await state.checkUpgrade([redisCommand(deps, 'enable', app.id)])

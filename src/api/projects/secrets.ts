@@ -1,4 +1,7 @@
-/** Plans the secrets that a deploy brings. They are stored in its log entry, for one restart. */
+/**
+ * Plans the secrets that a deploy brings. They are stored in the deploy's own log entry, so that a
+ * service restarts only once.
+ */
 
 import { fileSecretPrefix } from '../../model/images/mounted-files.ts'
 import type { Fn } from '../../model/objects.ts'
@@ -20,7 +23,7 @@ export interface SecretsDeps extends Pick<AdminDeps, 'state' | 'clock'> {
 export interface SecretsPlan {
   readonly fn: PlannedFn
   readonly command: SecretsCommand
-  /** They have no values. */
+  /** A line for each changed secret, without its value. */
   readonly details: string[]
 }
 
@@ -31,7 +34,7 @@ export function withSecretNames(wanted: ProjectFn): ProjectFn {
   return { ...wanted, annotations: { ...wanted.annotations, [deployedSecretsKey]: names } }
 }
 
-/** Undefined if the function has these values already. Throws `FndError`. */
+/** Undefined if the function's secrets already have the given values. Throws `FndError`. */
 export function planSecrets(
   { state, clock, secrets: box }: SecretsDeps,
   values: ProjectFn['secrets'],

@@ -6,7 +6,7 @@ import { FndError } from '../../base/errors.ts'
 
 export interface StackMember {
   readonly name: string
-  /** It does not start before these. They must not lead back to it. */
+  /** The members that must be up before this one starts. They must not form a cycle. */
   readonly dependencies: readonly string[]
   readonly mayNeedSiblings: boolean
   /** Rejects with `FndError` if a start fails. A retry ignores the failures so far. */
@@ -16,7 +16,7 @@ export interface StackMember {
 /** The first retry may meet a start that began before the sibling was up. */
 const retriesMax = 2
 
-/** Returns the error of a service that has failed by itself, and not for a dependency. */
+/** Returns the error of a service that has failed by itself, not because of a dependency. */
 export async function settleStack(members: readonly StackMember[]): Promise<FndError | undefined> {
   const waiting = new Map(members.map(one => [one.name, one]))
   const failed = new Map<StackMember, FndError>()

@@ -37,7 +37,8 @@ export async function runTrialStarts(
       functions.push(given)
       continue
     }
-    // The code gets the app's secrets, and its failure is shown to the caller.
+    // A trial start is audited, because the code gets the app's secrets and its failure is shown to
+    // the caller.
     await deps.adminRequest.record({ app: plan.app.name, object: fn.name }, 'fn.trial')
     const wanted = { ...given, detect: !hasKnownMode(fn) }
     const { trial, found } = await runTrialStart(deps, plan, fn, wanted).catch(error =>
@@ -61,7 +62,7 @@ export async function runTrialStart(
   const { app } = plan
   // A TCP server in a single file would fail its trial, with advice that cannot help.
   if (fn.image.startsWith('bundle:')) checkStartCommand(deps, fn)
-  // An image may yet turn out to be a service.
+  // All images count as siblings, because an image may yet turn out to be a service.
   const siblings = plan.changedFns
     .filter(one => !one.image.startsWith('bundle:') || serviceOf(deps, one))
     .map(({ name }) => name)

@@ -8,7 +8,7 @@ import type { AdminRequest } from '../access/admin-request.ts'
 export interface Attempt<Result extends Trial> {
   readonly result?: Result | undefined
   readonly error?: FndError
-  /** It failed in a rollout, which reports that itself while the old version serves. */
+  /** The start failed in a rollout, which reports that itself while the old version serves. */
   readonly hasFailedRollout?: boolean
   /** After a failure or a 5xx response on the embedded runtime: a version of Node to try. */
   readonly node?: string | undefined
@@ -23,7 +23,7 @@ export interface StartMethod<Result extends Trial> {
 }
 
 export interface TriedService {
-  /** What notices call it. */
+  /** The name of the service in notices. */
   readonly subject: string
   readonly mayUseNode: boolean
 }
@@ -69,7 +69,10 @@ export async function attemptOf<Result extends Trial>(
   }
 }
 
-/** Frameworks catch what the runtime lacks and respond with 500, so that ranks below a success. */
+/**
+ * Ranks a 5xx response below a success, because frameworks catch the error of a missing runtime
+ * feature and respond with 500.
+ */
 function rankOf({ result, error, hasFailedRollout }: Attempt<Trial>): number {
   if (error || hasFailedRollout) return 0
   return result?.status === undefined || result.status >= 500 ? 1 : 2

@@ -6,9 +6,9 @@ import type { Fn } from '../../model/objects.ts'
 import { hasPortTwice, httpPortOf, refusesVisitors } from '../../model/services/visitors.ts'
 
 export interface Exposure {
-  /** It has a trigger, or the deploy asks for one. */
+  /** Whether the service has a trigger, or the deploy asks for one. */
   readonly isAddressed: boolean
-  /** Whether its start has responded in HTTP; undefined if that is unknown. */
+  /** Whether the service responded in HTTP when it started; undefined if that is unknown. */
   readonly isApp: boolean | undefined
 }
 

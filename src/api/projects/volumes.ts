@@ -71,7 +71,8 @@ export function findRenamed(
     const before = writtenBy(stored.find(({ id }) => id === fn.id))
     return writtenBy(fn).filter(({ name }) => !before.some(one => one.name === name))
   }
-  // Many different services mount the project's code or configuration at the same path.
+  // A shared synced volume suggests a rename only if the command is the same too, because many
+  // different services mount the project's code or configuration at the same path.
   const hasSameCommand = (a: Fn, b: Fn) =>
     commandKeys.every(key => a.annotations[key] === b.annotations[key])
   const replaces = (fn: Fn, old: Fn) =>
@@ -88,7 +89,10 @@ export function findRenamed(
     })
 }
 
-/** It also loses its mounts and aliases, because `fnd start` of its app would start it again. */
+/**
+ * Stops a service that has been renamed. The service also loses its mounts and aliases, because
+ * `fnd start` of its app would start it again.
+ */
 export function retirementOf({ id }: Fn, atMs: number): ObjectCommand {
   const annotations = {
     [stoppedSetting]: String(atMs),
