@@ -40,7 +40,7 @@ export async function withDeployLock<T>(
   }
 }
 
-/** If this fails, the next deploy finds the lock abandoned. */
+/** Ignores a failure, because the next deploy then finds the lock abandoned. */
 async function release(client: FndClient, app: string, id: string): Promise<void> {
   const input = { app, id, signal: AbortSignal.timeout(releaseTimeoutMs) }
   await client.open('DELETE /fnd/v1/deploy-locks/:app/:id', input).catch(() => undefined)

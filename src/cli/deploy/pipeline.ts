@@ -30,7 +30,7 @@ import type {
 } from './types.ts'
 import { buildAndUpload } from './upload/code.ts'
 
-/** No app is changed before the code of all is on the server. */
+/** Uploads the code of all apps before it changes any of them. */
 export async function deploy(
   session: Session,
   targets: readonly Target[],
@@ -80,7 +80,7 @@ async function store(
   const whole = requests.at(-1) as DeployRequest
   const storeStep = async (request: DeployRequest): Promise<void> => {
     if (request.isAhead) {
-      // It may not work before the other steps, so the last one checks it.
+      // A service sent ahead may not work before the other steps, so the last step checks it.
       parts.push(noteEarlyPart(session, await commit(session, request)))
       return
     }
@@ -112,7 +112,10 @@ async function store(
   return { ...join(parts), fns }
 }
 
-/** The deploy has stopped a service's former name, and must not advise starting that again. */
+/**
+ * Leaves out the services that the deploy has stopped because they were renamed, so that it does
+ * not advise starting them again.
+ */
 async function withoutRenamed(
   { client }: Session,
   { changed, changes }: Committed,
@@ -131,7 +134,10 @@ function mayWaitForDatabase({ appId, content }: UploadedFn): boolean {
   return appId !== undefined && (content === undefined || content.manifest.kind === 'service')
 }
 
-/** The last request reports these functions again, and what `--prune` would do to them. */
+/**
+ * Notes the functions that an early step has deployed, and returns only its real changes. The last
+ * request reports the functions again, and what `--prune` would do to them.
+ */
 function noteEarlyPart({ terminal }: Session, part: Stored, runs: readonly string[] = []): Stored {
   for (const { app, fn } of part.functions)
     if (!runs.includes(fn))

@@ -85,9 +85,9 @@ export interface Deployed {
   readonly processes?: Readonly<Record<string, number>>
   /** Present for a service that takes no requests. */
   readonly has_web?: false
-  /** Its private ports, each with its `host:port`. */
+  /** The service's private ports, each with its `host:port`. */
   readonly tcp?: readonly { readonly port: number; readonly address: string }[]
-  /** Its published ports, such as `2222/tcp -> 22`. */
+  /** The service's published ports, such as `2222/tcp -> 22`. */
   readonly published?: readonly string[]
   /** Absent if the server is too old to keep versions. */
   readonly version?: number
@@ -101,11 +101,11 @@ export type ProjectBody = BodyOf<'POST /fnd/v1/projects'>
 
 /** A project: an app with the functions to deploy. A file, a directory or an image has one. */
 export interface Target {
-  /** The services that run once although their file does not say so outright. */
+  /** The services that are treated as jobs although their file does not say so outright. */
   readonly presumedJobs?: readonly string[] | undefined
   readonly app: Omit<ProjectBody, 'functions'>
   readonly fns: readonly FnSource[]
-  /** Project files name the app and its functions, so these can have secrets already. */
+  /** Whether project files name the app and its functions, which can then have secrets already. */
   readonly isNamedByFiles?: boolean
   /** Without `is_whole`: a stored function that `fns` lacks has left the project, but stays. */
   readonly listsAllFunctions?: boolean
@@ -117,9 +117,9 @@ export interface Target {
 
 export interface FnSource {
   readonly name: string
-  /** Its part of the request, except what depends on the code. */
+  /** The function's part of the request, except what depends on the code. */
   readonly fields: Partial<ProjectBody['functions'][number]>
-  /** Whether notes and errors begin with its name. */
+  /** Whether notes and errors begin with the function's name. */
   readonly isLabelled?: boolean
   readonly build: () => Promise<BuiltFn>
 }
@@ -130,14 +130,14 @@ export interface BuiltFn {
   readonly code: { readonly content: BundleContent } | ImageCode
   /** What a project mounts in an image. With `null`, the files of earlier deploys are removed. */
   readonly mountedFiles?: MountedFiles | null
-  /** Without it, the schedules that earlier deploys have adopted stay. */
+  /** If this is absent, the schedules that earlier deploys have adopted stay. */
   readonly schedules?: Pick<Adoption, 'declared' | 'obstacle'>
   readonly sources: Sources
 }
 
 export interface ImageCode {
   readonly image: string
-  /** Set if this deploy has built it: the name that no other deploy can move. */
+  /** Set if this deploy has built the image: a name for it that no other deploy can move. */
   readonly buildName?: string | undefined
   readonly repeated?: RepeatedBuild | undefined
   readonly plan?: ImagePlan
@@ -154,7 +154,7 @@ export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {
   readonly storedId: string | undefined
   /** Undefined for a new app. */
   readonly appId: string | undefined
-  /** How to give it a secret. */
+  /** The command that gives the function a secret. */
   readonly secretAdvice: string
   readonly sources: Sources
   /** The function's annotations before the deploy. */
@@ -165,7 +165,7 @@ export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {
   /** The files of a bundle. */
   readonly content?: BundleContent
   readonly imageMode?: ImagePlan['mode'] | undefined
-  /** The requests send these. For an old server, the client adds what a trial start finds. */
+  /** The annotations to send. For an old server, the client adds what a trial start finds. */
   readonly annotations: Record<string, unknown>
 }
 
@@ -176,9 +176,9 @@ export interface DeployRequest extends Pick<Target, 'presumedJobs'> {
   readonly body: ProjectBody
   /** In the order of `body.functions`. */
   readonly fns: readonly UploadedFn[]
-  /** The names of the services with `run-once` that run when it is stored. */
+  /** The names of the jobs that run once the request is stored. */
   readonly runs?: readonly string[]
-  /** The deploy goes on without waiting for its services. */
+  /** Whether the deploy goes on without waiting for the request's services. */
   readonly isAhead?: boolean
   /** On the last request: the unchanged functions that earlier steps leave out. */
   readonly unchanged?: readonly string[]

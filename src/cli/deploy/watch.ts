@@ -138,7 +138,7 @@ class SourceWatcher {
 
   async endBuild(): Promise<void> {
     if (this.#written === undefined) return
-    // Its last events are still on their way.
+    // The last file events of the build may not have arrived yet.
     await Bun.sleep(debounceMs)
     this.#writtenBefore = this.#written
     this.#written = undefined
@@ -154,8 +154,9 @@ class SourceWatcher {
   }
 
   /**
-   * What every deploy writes would cause an endless loop: this command's redirected output, and
-   * the output of build commands. That is what changes during two builds in a row.
+   * Whether every deploy writes the file, so that reacting to it would cause an endless loop. That
+   * holds for this command's redirected output, and for the output of build commands, which is
+   * recognized by changing during two builds in a row.
    */
   #isOutput(file: string): boolean {
     this.#written?.add(file)

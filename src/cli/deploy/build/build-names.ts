@@ -1,11 +1,11 @@
 /**
- * Keeps the builds of deploys apart that share a daemon. Another deploy can move an image's name at
+ * Keeps apart the builds of deploys that share a daemon. Another deploy can move an image's name at
  * any time, so each build also gets a name of its own until it has been uploaded.
  */
 import { builtAsLabel, ownImageDomain } from '../../../model/images/stored-image.ts'
 
 const repository = `${ownImageDomain}/build`
-/** An older name was left by a deploy that was interrupted. */
+/** A build name older than this was left behind by an interrupted deploy. */
 const leftAfterMs = 86_400_000
 
 export function newBuildName(): string {
@@ -23,8 +23,8 @@ export async function imageIdOf(tool: string, name: string): Promise<string> {
 }
 
 /**
- * Spares an image that has another name or a container. `replacedId` is the one that had the name
- * before this build. Returns the reason if it fails.
+ * Removes earlier builds of `image`, except those that have another name or a container.
+ * `replacedId` is the image that had the name before this build. Returns the reason if it fails.
  */
 export async function removeOldBuilds(
   tool: string,
@@ -61,7 +61,7 @@ export async function replaceStages(
     if (!kept.includes(timeOf(tag))) await removeBuildName(tool, `${stages}:${tag}`)
 }
 
-/** Also if it is installed under the name `docker`. Docker writes its name with a capital. */
+/** Also detects podman installed as `docker`: Docker itself prints its name with a capital. */
 export async function isPodman(tool: string): Promise<boolean> {
   return /^(podman|docker)\S* version/.test((await ask(tool, ['--version'])).output)
 }

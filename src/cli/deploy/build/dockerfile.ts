@@ -77,7 +77,7 @@ function runsWithoutImage(dir: string, options: ModeOptions): boolean {
   try {
     return decideMode(options, facts).kind !== 'function' || facts.entry !== undefined
   } catch (error) {
-    // It has no start command, or its framework has not been built.
+    // The directory has no start command, or its framework has not been built.
     if (error instanceof CliError) return false
     throw error
   }

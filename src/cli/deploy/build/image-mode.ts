@@ -17,7 +17,7 @@ export interface ImageChoices {
 export interface ImagePlan {
   /** `detect` leaves the choice to the trial start. */
   readonly mode: 'function' | 'service' | 'detect'
-  /** To be added to those of the deploy. */
+  /** Annotations to add to those of the deploy. */
   readonly annotations: Values
   readonly volumes: readonly string[]
   /** Whether `--entrypoint` is given or stored. */

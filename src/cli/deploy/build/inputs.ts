@@ -9,7 +9,7 @@ import { isBelow, relativePath } from '../../../bundler/platform.ts'
 import type { Variables } from '../../project/variables.ts'
 import type { BuildFlags } from '../flags/code-options.ts'
 
-/** Only the place of the value is known. The build tool reads it from there. */
+/** Names the variable or file that has a secret. The build tool reads the value from there. */
 export type BuildSecret =
   { readonly id: string; readonly env: string } | { readonly id: string; readonly src: string }
 
@@ -22,7 +22,7 @@ export interface BuildInputs {
 
 export interface ImageBuild extends BuildInputs {
   readonly image: string
-  /** The name of the only app that may use it from a node's daemon; `''` for all. */
+  /** The only app that may use the image from a node's daemon; `''` for all apps. */
   readonly owner: string
   readonly dir: string
   /** The Dockerfile, relative to `dir` or absolute. */
@@ -38,7 +38,7 @@ export interface LastBuild {
 export interface StoredBuild {
   /** Undefined unless the function runs an image that a deploy has built. */
   readonly last: LastBuild | undefined
-  /** That of the app and the function. */
+  /** The config of the app and the function. */
   readonly config: Readonly<Record<string, string>>
 }
 

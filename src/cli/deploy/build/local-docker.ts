@@ -31,14 +31,14 @@ import type { ImageBuild, StoredBuild } from './inputs.ts'
 import { StageReader } from './stages.ts'
 
 export interface LocalImage extends DeclaredVolumes, ImageProgram {
-  /** The TCP ports of its `EXPOSE`. */
+  /** The TCP ports of the image's `EXPOSE`. */
   readonly ports: readonly number[]
   readonly id: string
   /** An image for several platforms reports that of this machine. */
   readonly architecture: string
   /** podman and containerd's store give a registry's kind of digest to built images too. */
   readonly origin: 'built' | 'registry' | 'unknown'
-  /** Its names by digest. */
+  /** The image's names by digest (`RepoDigests`). */
   readonly digests: readonly string[]
   /** The digest in containerd's store, unless the registry is known to have had it. */
   readonly unconfirmedDigest: string | undefined
@@ -99,7 +99,8 @@ export async function buildForServer(
     await rm(scratch, { recursive: true })
     if (stages.ids.size > 0)
       await replaceStages(tool, `${build.owner} ${build.image}`, [...stages.ids])
-    // The build's long output would hide them, and they may explain its failure.
+    // The warnings come last, because the build's long output would hide them, and they may explain
+    // its failure.
     for (const text of warnings) terminal.note(text)
   }
   const failure = await removeOldBuilds(tool, build.image, replacedId)
@@ -108,14 +109,14 @@ export async function buildForServer(
   return ownName
 }
 
-/** Returns what `buildForServer` does, for an image that this deploy has built already. */
+/** Gives a new unique name, as `buildForServer` does, to an image that this deploy has built. */
 export async function reuseBuild(id: string): Promise<string> {
   const ownName = newBuildName()
   await runTool([requireTool(), 'tag', id, ownName], '.')
   return ownName
 }
 
-/** The image then stays only if it has another name. */
+/** Removes a build's unique name. The image then stays only if it has another name. */
 export function releaseBuild(ownName: string): Promise<void> {
   return removeBuildName(requireTool(), ownName)
 }
@@ -139,7 +140,7 @@ export function keepBuild(image: string, digest: string): Promise<void> {
   return runTool([requireTool(), 'tag', image, name], '.')
 }
 
-/** Pushes the build as `image`. Returns its own name, which takes the place of `ownName`. */
+/** Pushes the build as `image`. Returns the build's unique name, which replaces `ownName`. */
 export async function pushBuild(ownName: string, image: string, scratch: string): Promise<string> {
   const tool = requireTool()
   if (!(await isPodman(tool))) {
@@ -160,7 +161,7 @@ export async function pushBuild(ownName: string, image: string, scratch: string)
   return name
 }
 
-/** What names a pushed build in its registry, where another deploy may have moved `image`. */
+/** Returns the name of a pushed build by digest, since another deploy may have moved `image`. */
 export async function pushedNameOf(ownName: string, image: string): Promise<string> {
   const reference = parseReference(image)
   if (reference === undefined) return image

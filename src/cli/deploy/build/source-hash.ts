@@ -8,11 +8,11 @@ import { findLocalImage } from './local-docker.ts'
 import { recipeInputsOf } from './recipe-inputs.ts'
 
 interface Sources extends Pick<ImageBuild, 'dir' | 'file' | 'args' | 'target'> {
-  /** Commands run before the build, and may make what it copies from any other file. */
+  /** Whether commands run before the build. They may make what it copies from any other file. */
   readonly hasCommands?: boolean
 }
 
-/** The hash is stored, so no secret may count. `recipe` replaces the text of the Dockerfile. */
+/** The hash is stored, so it must not cover secrets. `recipe` replaces the Dockerfile's text. */
 export async function hashSources(
   { dir, file, args, target, hasCommands }: Sources,
   recipe: string = readFileSync(resolve(dir, file), 'utf8'),

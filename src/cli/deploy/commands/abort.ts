@@ -15,7 +15,8 @@ export function addAbort(program: CliCommand): void {
       const { items, lock_holder: holder } = await client.request('DELETE /fnd/v1/releases/:app', {
         app,
       })
-      // This comes second, because a first deploy runs its command before the app exists.
+      // The app is looked up only now, because a first deploy runs its command before the app
+      // exists.
       if (items.length === 0 && holder === undefined) await requireApp(client, app)
       const lines = items.map(
         ({ fn }) => `stopped the release command of ${app}/${fn}; what it has done is not undone`,

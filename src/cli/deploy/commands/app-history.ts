@@ -101,7 +101,10 @@ async function undo(session: Session, app: WireApp, deploy: number): Promise<Wir
   return result
 }
 
-/** The snapshots of a repeated deploy already have what its failed tries did to the data. */
+/**
+ * Points to the snapshots from before the first failed try of a repeated deploy. The deploy's own
+ * snapshots already contain what the failed tries did to the data.
+ */
 async function noteFailedTries(
   { client, terminal }: Session,
   app: WireApp,

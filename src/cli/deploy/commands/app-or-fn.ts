@@ -6,7 +6,7 @@ import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import { findBareFn, listApps, listFns, requireApp, requireFn } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 
-/** A bare name that identifies a function still means that one. `shop/` always means the app. */
+/** A bare name that identifies a function means the function. `shop/` always means the app. */
 export async function findAppOrFn(
   { client, terminal }: Session,
   given: string,

@@ -191,7 +191,8 @@ export async function prepareDeploy(
   }
   const dockerfile = dirs.length === 0 ? await dockerfileOf(session, source, options) : undefined
   if (dirs.length === 0 && dockerfile === undefined) refuseBuildFlags(options)
-  // The output of a build would make the directory dirty, so the first deploy looks before it.
+  // The first deploy reads the Git commit before the build, whose output would make the directory
+  // dirty.
   const commits = [await gitCommitOf(source, session.host.env)]
   if (options.build && dirs.length === 0) {
     await (await import('../build/scripts.ts')).buildProject(
@@ -227,7 +228,7 @@ export async function prepareDeploy(
   return { dirs, deploy: once }
 }
 
-/** Without `--app`, the app's name is only a default, which the token shows to be wrong. */
+/** Without `--app`, the app's name is only a default, so a token for another app gets a hint. */
 function withAppHint(error: unknown, { app }: DeployOptions): unknown {
   const isGuessed = app === undefined && error instanceof CliError && error.hint === otherAppHint
   return isGuessed ? error.with({ hint: "name the token's app with --app" }) : error

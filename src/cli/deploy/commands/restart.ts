@@ -107,7 +107,7 @@ async function restartApp(
   }
 }
 
-/** Returns another member of its group in place of the primary, for as long as one is left. */
+/** Returns `fn`, or, if `fn` is a primary, another member of its group while one is `left`. */
 async function primaryLast(
   { client }: Session,
   fn: WireFn,
@@ -118,7 +118,10 @@ async function primaryLast(
   return (await listServices(client, [fn.id])).some(one => one.is_primary) ? other : fn
 }
 
-/** With the `members` of its group, a member that was down and stays so is only a warning. */
+/**
+ * Given the `members` of the function's replica group, a member that was down and stays down causes
+ * only a warning.
+ */
 async function restartFn(
   session: Session,
   app: WireApp,

@@ -196,7 +196,7 @@ async function noteUndoneSchedules(
   }
 }
 
-/** The shares are those that are stored, and do not apply after a failed rollout. */
+/** The printed shares are the stored ones, which do not apply after a failed rollout. */
 async function noteServingVersion({ client, terminal }: Session, fnId: string): Promise<void> {
   const { serving_version: version, state } = (await findRollout(client, fnId)) ?? {}
   if (state === 'failed' && version !== undefined)

@@ -30,7 +30,7 @@ export class Jobs implements Disposable {
     return [...this.#runs.keys()]
   }
 
-  /** Whether a further job may begin: none is running, or each has been for a long time. */
+  /** Whether a further job may begin: no job is running, or all have run for `slowJobMs`. */
   get areAllSlow(): boolean {
     return this.#runs.values().every(({ startedMs }) => performance.now() - startedMs >= slowJobMs)
   }

@@ -1,4 +1,4 @@
-/** Has the server run a Procfile's `release` command or a service with `run-once`. */
+/** Has the server run a Procfile's `release` command or a job. */
 
 import { CliError } from '../../../base/cli-error.ts'
 import { commandsSetting } from '../../../model/images/service.ts'
@@ -63,7 +63,7 @@ interface JobRun {
   readonly signal: AbortSignal
 }
 
-/** Runs a service with `run-once` that the deploy has stored. Throws `CliError`. */
+/** Runs a job that the deploy has stored. Throws `CliError`. */
 export async function runJob(
   session: Session,
   request: DeployRequest,
@@ -158,7 +158,7 @@ function failureOf(
   const subject = `the release command${line.fn === undefined ? '' : ` of ${line.fn}`}`
   const message = `${subject} failed, and nothing was deployed: ${line.message}`
   const { cause = releaseCauseIn(line.message) } = line
-  // These messages carry their own advice.
+  // The messages of these causes carry their own advice.
   if (cause === 'aborted' || cause === 'node-memory') return new CliError('failed', message)
   if (cause === 'out-of-memory')
     return new CliError('failed', message, { hint: 'raise its limit with --memory' })

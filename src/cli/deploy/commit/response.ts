@@ -52,7 +52,7 @@ export interface FailedDeploy {
   /** The name of the function that did not start. */
   readonly fn: string | undefined
   readonly failure: StartFailure | undefined
-  /** It was the real start of a service that holds state. */
+  /** Whether the deploy is stored, because the failed start was that of a service with state. */
   readonly isStored: boolean
 }
 
@@ -102,7 +102,7 @@ function explainStart(request: DeployRequest, fn: UploadedFn, failed: FailedDepl
     return withMisfits(serviceFailure(subject, start), misfits)
   }
   if (isStored) return new CliError('failed', `${error.message}\n${storedText}`, { cause: error })
-  // The hints for a function would mislead if the image is none.
+  // The hints for a function would mislead if the image is not a function.
   if (body.is_single && fn.imageMode === 'detect') return error
   return withMisfits(functionFailure(subject, error, context), misfits)
 }

@@ -13,11 +13,11 @@ import { namesPrivatePort } from '../old-servers/messages.ts'
 
 /** What hints need to know about the function. */
 export interface HintContext {
-  /** How to give it a secret. */
+  /** The command that gives the function a secret. */
   readonly secretAdvice: string
-  /** The paths of its volume. */
+  /** The paths of the function's volume. */
   readonly volumes: readonly string[]
-  /** Its settings show that it is not one of Fn's images. */
+  /** Whether the function's settings show that it is not one of Fn's images. */
   readonly isSurelyService?: boolean
 }
 
@@ -163,7 +163,7 @@ export interface FailedStart extends HintContext {
   readonly onNode?: StartFailure | undefined
   /** The paths that were left out of the bundle. */
   readonly omitted: readonly string[]
-  /** It was the real start of a service that holds state. */
+  /** Whether the deploy is stored, because the failed start was that of a service with state. */
   readonly isStored?: boolean
   /** The server's error code. */
   readonly code?: string | undefined

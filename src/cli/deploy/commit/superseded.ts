@@ -4,7 +4,7 @@ import { shellWord } from '../../../base/shell-word.ts'
 import type { FndClient } from '../../client.ts'
 import type { Committed } from '../types.ts'
 
-/** Throws `CliError` if another deploy or a rollback has replaced it. */
+/** Throws `CliError` if another deploy or a rollback has replaced `version`. */
 export async function checkStillCurrent(
   client: FndClient,
   { path, fnId }: { readonly path: string; readonly fnId: string },

@@ -63,7 +63,10 @@ export class Unblocker implements Disposable {
     this.#jobs[Symbol.dispose]()
   }
 
-  /** A job that waited on the server for a start from before this deploy would hold up all jobs. */
+  /**
+   * Waits in the client for starts that were already under way and that the jobs depend on. A job
+   * that waited for such a start on the server would hold up all other jobs.
+   */
   async #waitForServersOf(jobs: readonly string[]): Promise<void> {
     const clients = this.#fns.filter(({ name }) => jobs.includes(name))
     const isMember = (name: string): boolean =>
@@ -100,7 +103,7 @@ export class Unblocker implements Disposable {
     const slow = (await listStarts(client, app)).filter(({ stage }) => stage !== 'starting')
     if (slow.length === 0 && slowJobs.length === 0) return []
     if (!this.#isStepStored) {
-      // The starts that were just listed may be older than the step, so the next poll goes on.
+      // The starts that were just listed may be older than the step, so only the next poll acts.
       if (await this.#isStored(step)) this.#isStepStored = true
       return []
     }
@@ -112,7 +115,10 @@ export class Unblocker implements Disposable {
     })
   }
 
-  /** During the trial starts of a step, the server still has its old jobs and databases. */
+  /**
+   * Whether the step is stored, which a dry run shows. During the trial starts of a step, the
+   * server still has its old jobs and databases.
+   */
   async #isStored(step: DeployRequest): Promise<boolean> {
     const { client } = this.#session
     const fns = stepFnsOf(step).filter(fn => roleOf(fn) !== 'client')
@@ -137,7 +143,7 @@ export class Unblocker implements Disposable {
     return fns.filter(({ id }) => !unready.has(id)).map(({ name }) => name)
   }
 
-  /** The last step checks the starts of these functions. */
+  /** Stores functions ahead of their step. The last step checks their starts. */
   async #store(fns: readonly StepFn[]): Promise<void> {
     const unsent = fns.filter(({ name }) => !this.#sent.has(name))
     if (unsent.length === 0 || this.#isDisposed) return

@@ -18,7 +18,7 @@ export function addCodeOptions<C extends Command>(command: C): C {
     .option('--no-patch', "do not adapt a function's packages to the runtime")
 }
 
-/** As they were typed. They are parsed later, because commander's errors repeat the value. */
+/** The build flags as typed. They are parsed later, since commander's errors repeat the value. */
 export interface BuildFlags {
   readonly buildArg?: readonly string[]
   readonly target?: string
@@ -35,7 +35,7 @@ export function addBuildOptions<C extends Command>(command: C): C {
     .option('--no-cache', 'build every step of the Dockerfile again')
 }
 
-/** The first of these flags that was given. */
+/** Returns the first build flag that was given. */
 export function buildFlagIn({
   buildArg,
   target,
@@ -47,7 +47,7 @@ export function buildFlagIn({
   return target === undefined ? buildSecret && '--build-secret' : '--target'
 }
 
-/** For a deploy that builds no image. */
+/** Throws `CliError` if a build flag was given. Call it for a deploy that builds no image. */
 export function refuseBuildFlags(flags: BuildFlags): void {
   const flag = buildFlagIn(flags)
   if (flag === undefined) return

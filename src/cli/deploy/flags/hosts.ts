@@ -12,7 +12,7 @@ export function addHostOptions<C extends Command>(command: C): C {
 }
 
 function collectHosts(text: string, before: HostOptions['host']): readonly string[] {
-  // An unset shell variable must not take a site off its name.
+  // An unset shell variable must not remove the host name of a site.
   if (text.trim() === '') {
     throw new InvalidArgumentError('Expected a host name. A deploy with --no-host removes them.')
   }

@@ -1,6 +1,6 @@
 /**
- * Deploys to servers up to 0.6.0. They know no project with `is_single`, which becomes a trial
- * start and a deploy of its function, and they leave the switch to Node to the client.
+ * Deploys to servers up to 0.6.0. Those servers know no project with `is_single`, so one is sent as
+ * a trial start and a deploy of its function. They also leave the switch to Node to the client.
  */
 
 import { CliError } from '../../../base/cli-error.ts'
@@ -59,8 +59,8 @@ export function openOldRelease(session: Session, request: DeployRequest, signal:
 }
 
 /**
- * Trial starts add to the annotations of the uploaded functions. An upgraded node of the cluster
- * must not try Node a second time.
+ * Trial starts add to the annotations of the uploaded functions, so these are merged in again.
+ * `try_node` is dropped, because an upgraded node of the cluster must not try Node a second time.
  */
 function projectBodyOf({ body, fns }: DeployRequest): ProjectBody {
   const functions = body.functions.map(({ try_node: _, ...one }, at) => ({
@@ -110,7 +110,7 @@ async function sendSingle(
 ): Promise<Attempt<Stored>> {
   const body = { ...deployBodyOf(request), is_app: isApp === true, check: isPostponed }
   const { response, ...change } = await sendChange(session, 'POST /fnd/v1/deploys', { body })
-  // If the trial start was postponed, the deploy fails as that would have.
+  // If the trial start was postponed, a failure of the deploy is reported as a failed start.
   const blamed = isPostponed ? body.name : undefined
   if (!response.ok) return { failed: await failureOf(session, response, blamed) }
   const deployed = await response.json()
@@ -142,7 +142,7 @@ async function findTroubles(
   { fns }: DeployRequest,
   stored: Stored,
 ): Promise<Attempt<Stored>> {
-  // A service that responds is restarted for a try only if it is new, and nobody depends on it.
+  // A service that responds is restarted on Node only if it is new, so nobody depends on it.
   const troubles: Trouble[] = stored.result.functions.flatMap(({ fn, version, start = {} }) => {
     const { status = 0, node } = start
     return status < 500

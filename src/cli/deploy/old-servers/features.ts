@@ -21,7 +21,7 @@ import { tooOldError } from '../../provenance.ts'
 const oldestServerVersion = 3
 /** The command version of the first servers that apply `_headers` and `_redirects`. */
 const siteRulesVersion = 8
-/** The command version of the first servers that close the paths which those protect. */
+/** The command version of the first servers that close the paths that those files protect. */
 const closedPathsVersion = 9
 /** The command version of the first servers that take every deploy as a project. */
 const singleProjectsVersion = 10

@@ -90,7 +90,7 @@ async function putFn(session: Session, app: WireApp, wanted: DeployBody): Promis
   return (await update()) ?? createOrFind(changeAndWait(session, 'POST /v2/fns', { body }), update)
 }
 
-/** These servers have no path patterns, so the source is never widened to a prefix. */
+/** The oldest servers have no path patterns, so the source is never widened to a prefix. */
 async function putTrigger(
   client: FndClient,
   app: WireApp,

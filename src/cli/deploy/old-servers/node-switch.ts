@@ -5,12 +5,12 @@ import type { Session } from '../../session.ts'
 import { explainFailure, type FailedDeploy, subjectOf } from '../commit/response.ts'
 import type { DeployRequest } from '../types.ts'
 
-/** A service that did not start, or that has not responded well. */
+/** A service that did not start, or that responded with a 5xx status. */
 export interface Trouble {
   readonly fn: string | undefined
   /** A version of Node to try. */
   readonly node?: string | undefined
-  /** Absent if it did not start. */
+  /** The HTTP status; absent if the service did not start. */
   readonly status?: number | undefined
 }
 

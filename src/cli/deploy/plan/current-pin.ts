@@ -9,7 +9,7 @@ import { isDatabase } from '../../objects.ts'
 
 export interface CurrentPin {
   readonly digest: string
-  /** Set if the pin stays even when the tag names another image. It names the service. */
+  /** The name of the service, if its pin stays even when the tag names another image. */
   readonly keptFor?: string | undefined
 }
 

@@ -41,12 +41,13 @@ export async function planRequests(
     presumedJobs,
   }
   if (early.length === 0) return [last]
-  // This also refuses a mistake anywhere in the project before a database is touched.
+  // The dry run also refuses a mistake anywhere in the project before a database is touched.
   const { changes } = await commit(session, {
     body: { ...body, dry_run: true, check_required: true },
     fns,
   })
-  // Redis is enabled before a release command, and would restart the database in the middle of it.
+  // If the deploy enables Redis, all early services are sent with it. Otherwise Redis would be
+  // enabled just before a release command, and restart the database in the middle of that command.
   const enablesRedis = body.redis === true && !(await hasRedis(session.client, body.name))
   const changed = changes.filter(({ action }) => action !== 'keep').map(({ name }) => name)
   const requestsOf = (step: readonly StepFn[], isAhead = false): DeployRequest[] =>
@@ -92,8 +93,8 @@ function runsOf(step: readonly StepFn[]): string[] {
 }
 
 /**
- * The service that connects two named volumes may come in a later request than they do. The list
- * also shows the server which services were renamed.
+ * Lists all functions for every request, because the service that connects two named volumes may
+ * come in a later request than they do. The list also shows the server which services were renamed.
  */
 function restOf(
   { app, listsAllFunctions }: Target,
@@ -138,7 +139,7 @@ function bodyOf(
   }
 }
 
-/** The user has chosen no runtime, and the service is in JavaScript. */
+/** Whether the service is in JavaScript, and the user has chosen no runtime. */
 function mayUseNode({ content, annotations }: UploadedFn): boolean {
   if (annotations[runtimeSetting] || content?.manifest.kind !== 'service') return false
   const { cwd, processes } = content.manifest

@@ -4,8 +4,9 @@ import { findApp, listFns } from '../../objects.ts'
 import type { Target, UploadedFn } from '../types.ts'
 
 /**
- * Another deploy may have ended while this one was building or waiting for the lock. The plan must
- * not take its services for new ones, which may be stored ahead of a migration.
+ * Reads the stored functions again, because another deploy may have ended while this one was
+ * building or waiting for the lock. The plan must not mistake that deploy's services for new ones,
+ * which may be stored ahead of a migration.
  */
 export async function withStoredNow(
   client: FndClient,

@@ -19,7 +19,7 @@ export interface Adoption {
   /** The function's annotations before the deploy. */
   readonly stored: ShownAnnotations
   readonly isPruned?: boolean | undefined
-  /** The version does not get all calls. Schedules are shared by all versions, so they stay. */
+  /** Whether the version gets only some calls. All versions share the schedules, so they stay. */
   readonly isStaged?: boolean
   /** Why none of the declared schedules can be adopted. */
   readonly obstacle?: string | undefined
@@ -59,7 +59,8 @@ function conflictOf(
 ): string | undefined {
   const error = scheduleError(key, fields)
   if (error !== undefined) return `it ${error}`
-  // Earlier releases advised serving such a command at a path, so any schedule at its times counts.
+  // Earlier releases advised serving a scheduled command at a path, so any of the user's schedules
+  // with the same times counts as its replacement.
   const pathOf = (one: ScheduleFields) => (fields.command === undefined ? one.path : '')
   const callOf = (one: ScheduleFields) =>
     `${fieldsOf(standardCron(one))} ${pathOf(one)}`.toUpperCase()

@@ -19,7 +19,7 @@ export function secretAdviceFor(target: Target, name: string, { app, fn }: Exist
   return app === undefined ? `fnd apps create ${target.app.name} && ${ofApp}` : ofApp
 }
 
-/** Any secret wins over any config, so a deploy of such a value has no effect. */
+/** Warns of config that has no effect, because a secret of the same name takes precedence. */
 export async function warnOfHiddenValues(
   session: Session,
   { app }: Target,

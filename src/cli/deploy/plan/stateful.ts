@@ -1,7 +1,7 @@
 /** Tells from the annotations which services have no trial start. Pure. */
 import type { UploadedFn } from '../types.ts'
 
-/** It has a volume or a private port, so the deploy is stored before it starts. */
+/** Whether the service has a volume or a private port, so its deploy is stored before it starts. */
 export function startsOnlyForReal({ annotations, stored }: UploadedFn): boolean {
   return [
     'fnd.io/volumes',
@@ -13,7 +13,7 @@ export function startsOnlyForReal({ annotations, stored }: UploadedFn): boolean 
   ].some(key => annotations[key] ?? stored?.[key])
 }
 
-/** It also replaces an earlier version, so it first starts in a rollout. */
+/** Whether a service without a trial start replaces a version, so it first starts in a rollout. */
 export function startsInRollout(fn: UploadedFn): boolean {
   return fn.storedId !== undefined && startsOnlyForReal(fn)
 }

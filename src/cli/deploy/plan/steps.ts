@@ -55,7 +55,7 @@ export function stepsOf<F extends StepFn>(fns: readonly F[]): Steps<F> {
 }
 
 function needsOwnStep(server: StepFn, client: StepFn): boolean {
-  // Such a service runs at the end of its step.
+  // A job runs at the end of its step, so its clients need a later step.
   if (roleOf(server) === 'run-once') return true
   if (roleOf(client) === 'run-once') return false
   // Release commands and trial starts come before their step is stored.
@@ -108,7 +108,7 @@ export function unblockedOf<F extends StepFn>(fns: readonly F[], progress: Deplo
   return fns.filter(fn => isOpen(fn) && mayBeAwaited(fn) && mayStart(fn))
 }
 
-/** Storing such a service before its step skips neither a trial start nor a release command. */
+/** Whether storing the service before its step skips no trial start and no release command. */
 function needsNoTrial(fn: StepFn): boolean {
   return roleOf(fn) === 'any-port' && !fn.hasRelease
 }

@@ -82,8 +82,9 @@ export async function describeProject(
 const signs = { create: '+', update: '~', delete: '-', keep: ' ' }
 
 /**
- * The server words what only `--prune` would do as if it had been done. Lost domains get a line of
- * their own, so that they do not take the place of the removal that causes them.
+ * Rewords the changes that only `--prune` would make, which the server describes as if they had
+ * been made. Lost domains get a line of their own, so that they do not replace the removal that
+ * causes them.
  */
 function asPossibilities(change: ProjectChange): ProjectChange[] {
   const lostDomains = change.details.filter(one => one.startsWith('no longer serves '))

@@ -12,7 +12,7 @@ import type { Session } from '../../session.ts'
 
 type NamedVolume = WireVolume['paths'][number]
 
-/** Reports when the result is disposed of, because a failed change may have applied files too. */
+/** Reports when the returned object is disposed, since a failed change may have applied files. */
 export async function watchSyncedFiles(
   session: Session,
   appName: string,

@@ -3,7 +3,10 @@ import { shellWord } from '../../../base/shell-word.ts'
 import { findApp } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 
-/** Call it under the lock of a failed deploy, whose own error concerns only one service. */
+/**
+ * Tells how to undo all of a failed deploy, whose own error concerns only one service. The caller
+ * must still hold the deploy lock.
+ */
 export async function noteHowToUndo({ client, terminal }: Session, name: string): Promise<void> {
   try {
     const app = client.deployId === undefined ? undefined : await findApp(client, name)

@@ -1,4 +1,4 @@
-/** Warns of what a deploy has stored, and what will not do what its author means. */
+/** Warns of settings that a deploy has stored, but that will not do what their author means. */
 
 import { commandsSetting } from '../../../model/images/service.ts'
 import { findExisting } from '../../objects.ts'

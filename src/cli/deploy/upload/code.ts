@@ -50,7 +50,7 @@ export async function buildAndUpload(
   }
 }
 
-/** Returns the annotation that names them. */
+/** Returns the annotation that names the uploaded files. */
 async function uploadMountedFiles(
   session: Session,
   { existing, mountedFiles }: BuiltFn,

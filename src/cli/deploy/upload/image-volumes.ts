@@ -19,7 +19,7 @@ export class ImageVolumes {
   readonly #tmpfs: readonly string[]
   /** The paths at which the project mounts files. */
   readonly #files: readonly string[]
-  /** Those of the last deploy, until this one has seen the image. */
+  /** The `VOLUME` paths. They are those of the last deploy until this one has seen the image. */
   #declared: readonly string[] | undefined
 
   constructor({ existing, annotations: sent, mountedFiles }: BuiltFn, prune = false) {
@@ -44,7 +44,10 @@ export class ImageVolumes {
     return this.#declared !== undefined
   }
 
-  /** The server decides about the other mounts, which can change without a deploy. */
+  /**
+   * Records for each `VOLUME` path whether it is free of mounted files. The server decides about
+   * the other mounts, which can change without a deploy.
+   */
   get annotations(): Record<string, unknown> {
     if (!this.areKept || this.#declared === undefined) return {}
     const entries = this.#declared.toSorted().map(path => [path, !this.#files.includes(path)])

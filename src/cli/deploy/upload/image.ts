@@ -40,9 +40,9 @@ export interface ImageRequest {
   readonly volumes: ImageVolumes
   /** Gets the TCP ports of the image's `EXPOSE`. */
   readonly onPorts?: (ports: readonly number[]) => void
-  /** The caller has just built it, and has not pushed it. */
+  /** Whether the caller has just built the image, and has not pushed it. */
   readonly isBuilt?: boolean | undefined
-  /** What names the result of the caller's build. Another deploy may have moved `image`. */
+  /** The unique name of the caller's build. Another deploy may have moved `image`. */
   readonly buildName?: string | undefined
   readonly current?: CurrentPin | undefined
   readonly repeated?: RepeatedBuild | undefined
@@ -53,13 +53,13 @@ type Prepared = Exclude<PullEvent, { status: 'pulling' }>
 export interface ImagePin {
   /** The image's digest, or its id if it is in no registry. */
   readonly digest: string
-  /** The bundle that holds it, if it is in no registry. */
+  /** The bundle that holds the image, if it is in no registry. */
   readonly layers?: string | undefined
 }
 
 export async function provideImage(session: Session, request: ImageRequest): Promise<ImagePin> {
   const pin = (await keepEarlierBuild(session, request)) ?? (await pullOrStore(session, request))
-  // The daemon's copy is then the only one, and a restart or a rollback needs it.
+  // Without stored layers, the daemon has the only copy, and a restart or a rollback needs it.
   if (request.isBuilt && pin.layers === undefined)
     await keepBuild(request.buildName ?? request.image, pin.digest)
   return pin
@@ -95,7 +95,7 @@ function hasDigest({ id, digests }: LocalImage, digest: string): boolean {
   return digest.endsWith(id) || digests.some(one => one.endsWith(digest))
 }
 
-/** For an image that the deploy does not pin, and so would not look at. */
+/** Reads the volumes and ports of an image that the deploy does not pin, and so would not see. */
 export async function inspectImage(session: Session, request: ImageRequest): Promise<void> {
   const outcome = await prepareOnServer(session, request, false)
   if (outcome.status === 'ready') return checkPrepared(session, request, outcome)
@@ -175,7 +175,10 @@ async function storeFromServer(
   return { digest }
 }
 
-/** Undefined if the deploy follows the tag, of which `newest` is the result. */
+/**
+ * Returns the current pin if it stays, or undefined if the deploy follows the tag. `newest` is what
+ * the tag resolves to now.
+ */
 async function keepCurrent(
   session: Session,
   request: ImageRequest,

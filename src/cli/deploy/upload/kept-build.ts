@@ -10,7 +10,7 @@ import type { WireFn } from '../../../wire/objects.ts'
 import { isDatabase } from '../../objects.ts'
 import type { BuildInputs } from '../build/inputs.ts'
 
-/** A build for which an earlier one of the same sources may stand in. */
+/** Identifies a build that an earlier build of the same sources may replace. */
 export interface RepeatedBuild {
   readonly fnName: string
   readonly sourceHash: string
