@@ -10,7 +10,7 @@ import type { Value } from './spec/value.ts'
 const keysByParent = Map.groupBy(keyRows.keys(), key => key.replace(/\.?[^.]+$/, ''))
 const fndFields = ['host', 'schedules', ...flagSettings.map(fieldNameOf)]
 
-/** Like Compose, it leaves alone what no active service uses. */
+/** Skips inactive services, and volumes and networks that no active one uses, as Compose does. */
 export function checkKeys({ root, services }: Stack): void {
   const all = [...services.values()]
   const sourcesOf = (key: string) =>

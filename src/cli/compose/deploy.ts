@@ -115,7 +115,8 @@ async function keepFormerRestarts(
   if (fns.length === 0 || !project.fns.some(fn => fn.fields.restart)) return project
   const ids = fns.filter(hasFormerPolicy).map(({ id }) => id)
   const untilMs = performance.now() + startWaitMs
-  // After an upgrade, only the end of its start tells a worker from a seed that keeps exiting.
+  // Waits for starting services. After an upgrade, only the outcome of a start distinguishes a
+  // worker from a database seed that keeps exiting.
   for (; ; await Bun.sleep(statePollMs)) {
     const states = ids.length === 0 ? [] : await listServices(client, ids)
     if (states.every(({ state }) => state !== 'starting') || performance.now() > untilMs)
@@ -147,12 +148,12 @@ async function notePublicAfter(
 interface ComposeProject {
   readonly stack: Stack
   readonly project: Project
-  /** What the app is to remember. */
+  /** The files and profiles to record with the deploy; undefined to record none. */
   readonly selection: Selection | undefined
 }
 
 /**
- * The files say everything about their services, so these are always pruned: a service whose
+ * The files say everything about their services, so these services are always pruned: one whose
  * `ports` are gone must lose its address. Only `--prune` extends that to the rest of the app.
  */
 async function deployProject(
@@ -192,7 +193,10 @@ const foreignFlags = anyOf(`
   image exec entry name path host shareHost redirectWww start mode stage dockerfile include
   exclude override`)
 
-/** A flag would apply to every service, and the next deploy would undo it. */
+/**
+ * Refuses the flags for settings, because a flag would apply to every service, and the next deploy
+ * would undo it.
+ */
 function checkFlags(options: ProjectOptions): void {
   const { annotations = {}, ...fields } = fnFieldsFrom(options)
   const [given] = [

@@ -38,14 +38,14 @@ function settingOf(fn: WireFn, setting: Setting): unknown {
   return fn.annotations?.[annotationKeyOf(setting)]
 }
 
-/** 0.7.0 gave every service an init. To remove it would restart a service that works with it. */
+/** 0.7.0 gave every service an init process. Removing it would restart a working service. */
 function keepsInit({ services }: Stack, stored: WireFn): boolean {
   const service = services.get(stored.name)
   const stated = service?.get('init') ?? service?.get('x-fnd', 'init')
   return stated === undefined && settingOf(stored, rows.hasInit) === undefined
 }
 
-/** 0.7.0 ignored these keys, so a file that has not changed can now change its service. */
+/** Notes restarts for keys that 0.7.0 ignored, since an unchanged file now changes its service. */
 function noteAppliedKeys({ reading }: Stack, { name, fields }: ProjectFn, stored: WireFn): void {
   const keys = [rows.pidsLimit, rows.ulimits, rows.hasTerminal, rows.keepsStdinOpen]
     .filter(row => fieldNameOf(row) in fields && settingOf(stored, row) === undefined)
@@ -62,7 +62,10 @@ function defaultHostNameOf(name: string, isJob: unknown): string {
   return hostNameOf(name, isJob === true ? 'release' : undefined)
 }
 
-/** Servers such as RabbitMQ file their data under the host name, and look empty under another. */
+/**
+ * Keeps the deployed host name of a service that has data. Servers such as RabbitMQ store their
+ * data under the host name, and look empty under another.
+ */
 function keptHostNameFields(stack: Stack, fn: ProjectFn, history: History): Fields {
   const { name, fields } = fn
   const { notes } = stack.reading

@@ -1,4 +1,4 @@
-/** All that the reader learns about files. It gets this as an argument, and does no I/O itself. */
+/** The file access of the Compose reader, which gets it as an argument and does no I/O itself. */
 import { lstatSync, readdirSync, readFileSync, statSync } from 'node:fs'
 
 export interface Access {
@@ -11,7 +11,7 @@ export interface Access {
 }
 
 export interface Disk {
-  /** The working directory, to which messages relate their paths. */
+  /** The working directory. Paths in messages are relative to it. */
   readonly cwd: string
   kindOf(path: string): 'file' | 'folder' | 'missing' | 'other'
   isLink(path: string): boolean

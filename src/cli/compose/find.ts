@@ -3,14 +3,14 @@ import { existsSync, readdirSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 
-/** Any YAML file that a command names is one, unless it is a project file. */
+/** Any YAML file that a command names counts as a Compose file, unless it is a project file. */
 export function isComposeFile(path: string | undefined): boolean {
   if (path === undefined || !/^(?!(?:app|func)\.ya?ml$).*\.ya?ml$/i.test(basename(path)))
     return false
   return statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true
 }
 
-/** Returns the arguments of a command if they are Compose files, which alone can be several. */
+/** Returns a command's arguments if they are Compose files. Only those may be more than one. */
 export function composeFilesAmong(
   path: string | undefined,
   more: readonly string[],
@@ -22,7 +22,10 @@ export function composeFilesAmong(
   })
 }
 
-/** Those with a usual name. The first is the one that Compose would choose, if there is one. */
+/**
+ * Lists the files in `dir` that have a usual Compose name. The first is the one that Compose would
+ * choose, if there is one.
+ */
 export function composeFilesIn(dir: string): string[] {
   if (!statSync(dir, { throwIfNoEntry: false })?.isDirectory()) return []
   const rank = (name: string): number => (/compose\.ya?ml$/.test(name) ? 0 : 1)
@@ -37,7 +40,10 @@ const overrideNames = ['compose', 'docker-compose'].flatMap(stem => [
   `${stem}.override.yml`,
 ])
 
-/** `docker compose up` would merge such a file, and it may be what keeps a port private. */
+/**
+ * Finds override files that the command does not name. `docker compose up` would merge such a file,
+ * and it may be what keeps a port private.
+ */
 export function unreadOverridesOf(paths: readonly string[]): string[] {
   const beside = paths.flatMap(path => overrideNames.map(name => join(dirname(path), name)))
   const unread = new Map(beside.map(path => [resolve(path), path]))

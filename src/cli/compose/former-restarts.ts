@@ -1,6 +1,6 @@
 /**
  * Up to 0.7.0, fnd restarted a service after any exit, and a worker that limits its own lifetime
- * may rely on that. Such a service keeps that policy until its file states one. Pure.
+ * may rely on that. A service deployed then keeps that policy until its file states one. Pure.
  */
 import { functionSettings } from '../../model/function-settings.ts'
 import { roleOf } from '../../model/services/order.ts'

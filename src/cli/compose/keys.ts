@@ -11,7 +11,10 @@ export interface KeyRow {
   readonly verdict: 'applied' | 'ignored' | 'warned' | 'refused'
   /** The effect, the reason, or what to do instead. */
   readonly text: string
-  /** Values that ask for nothing else than what fnd does, as do `false` and an empty one. */
+  /**
+   * Values that only ask for what fnd does anyway, and so cause no warning or refusal. `false` and
+   * empty values always count as such.
+   */
   readonly except: readonly string[]
 }
 

@@ -6,7 +6,10 @@ import type { FuncFile } from '../project/format.ts'
 import type { Project } from '../project/load.ts'
 import type { Stack } from './spec/stack.ts'
 
-/** Adds a warning to the stack's notes. What `x-fnd` states stays, for the server to refuse. */
+/**
+ * Leaves out the settings that are newer than `version`, and adds a warning to the stack's notes. A
+ * setting that `x-fnd` states is kept, so that the server refuses it.
+ */
 export function withoutNewerSettings(stack: Stack, project: Project, version: number): Project {
   const newer = allSettings.filter(({ since }) => since > version).map(fieldNameOf)
   const omitted = new Set<string>()

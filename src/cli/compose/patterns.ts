@@ -1,4 +1,4 @@
-/** Matches a whole name by any of the patterns, between which is white space. */
+/** Builds a case-insensitive match of a whole name from patterns separated by white space. */
 export function anyOf(patterns: string): RegExp {
   return new RegExp(`^(?:${patterns.trim().split(/\s+/).join('|')})$`, 'i')
 }

@@ -150,7 +150,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
   }
 }
 
-/** Another order in the file must not count as a change. */
+/** Sorts the keys, so that reordering the file does not count as a change. */
 function sortedOrNone<T>(map: Readonly<Record<string, T>>): Record<string, T> | undefined {
   const entries = Object.entries(map).sort(([a], [b]) => (a < b ? -1 : 1))
   return entries.length === 0 ? undefined : Object.fromEntries(entries)

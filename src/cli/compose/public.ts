@@ -12,7 +12,7 @@ export interface PublicService {
   readonly service: string
   readonly urls: readonly string[]
   readonly needs_token: boolean
-  /** Its published ports, such as `2222/tcp -> 22`. */
+  /** The service's published ports, such as `2222/tcp -> 22`. */
   readonly ports?: readonly string[]
 }
 

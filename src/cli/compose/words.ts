@@ -16,7 +16,7 @@ const fieldsByKey = {
   depends_on: 'depends_on ignore_health_of',
 }
 
-/** These can be set in both ways. */
+/** The Compose keys that advice prefers, for fields that `x-fnd` can set too. */
 const preferredKeys: Readonly<Record<string, string>> = {
   memory: 'mem_limit',
   stop_timeout: 'stop_grace_period',

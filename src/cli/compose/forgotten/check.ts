@@ -58,7 +58,10 @@ export async function confirmMissingFiles(
   return withDeployedAddresses(project, fns, triggers)
 }
 
-/** For a hint, which must not fail a command that does not even read these files. */
+/**
+ * Returns the arguments of the last Compose deploy, for a hint. A `CliError` is ignored, because
+ * the command itself does not read the Compose files and must not fail over them.
+ */
 export async function findRememberedArguments(
   session: Session,
   file: string,

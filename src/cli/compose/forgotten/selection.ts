@@ -7,7 +7,7 @@ import type { DeployOptions } from '../../deploy/types.ts'
 import type { Stack } from '../spec/stack.ts'
 
 export interface Selection {
-  /** Relative to the directory of the first one, so that all checkouts agree. */
+  /** Relative to the directory of the first file, so that all checkouts agree. */
   readonly files: string[]
   readonly profiles: string[]
 }

@@ -13,12 +13,13 @@ import { isPrivate } from './modes.ts'
 import { labelOf } from './sources.ts'
 import { hashOf } from './volume-names.ts'
 
-/** The annotation that records that a deploy has named the keys which stay readable. */
+/** The annotation that records that a deploy has reported which key files stay readable. */
 const openKeysKey = 'fnd-deploy/open-keys'
 
 /**
- * 0.7.0 let every user of a container read a mounted key. A service from then keeps that until its
- * key has an owner, because fnd cannot know which user reads it. Each result is noted once.
+ * 0.7.0 let every user of a container read a mounted key file. A service deployed then keeps that
+ * access until the file has an owner, because fnd cannot know which user reads it. The user is told
+ * once who can read each file.
  */
 export function withDeployedKeys(stack: Stack, project: Project, all: readonly WireFn[]): Project {
   const fns = project.fns.map((fn): ProjectFn => {
@@ -78,7 +79,7 @@ function mapOf(fn: WireFn | undefined, setting: Setting): object {
 
 function wasOpen({ dir }: Stack, fn: ProjectFn, stored: WireFn | undefined, path: string): boolean {
   const annotations = stored?.annotations
-  // Later releases store `init` for every new service.
+  // Releases after 0.7.0 store `init` for every new service, so 0.7.0 did not deploy this one.
   if (!annotations || (annotationKeyOf(rows.hasInit) in annotations && !annotations[openKeysKey]))
     return false
   const uploads = String(annotations[uploadsKey]).split(',')

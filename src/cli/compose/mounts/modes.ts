@@ -16,7 +16,7 @@ export interface MountedPath {
   readonly ignore?: readonly string[]
 }
 
-/** Programs refuse these files if others can read them, as they do with a key in PEM format. */
+/** Programs refuse files of these names if others can read them, as they do a PEM key. */
 const keyName = /\.key$|key[-_.]?file|^(?:\.?pgpass|\.erlang\.cookie|acme\.json)$/i
 const pemKey = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?$/m
 
@@ -25,7 +25,8 @@ export function fileModesOf(stack: Stack, service: string, all: readonly Mounted
   const project = disk.accessOf(stack.dir)
   if (project === undefined) return {}
   const found = all.flatMap(one => modesOfMount(disk, project, one))
-  // Keys come first in case there are too many entries. The order must not depend on the disk's.
+  // Private files come first, in case there are too many entries. The rest is sorted by path, so
+  // that the result does not depend on the order of the directory listing.
   found.sort(
     ([a, ofA], [b, ofB]) => Number(isPrivate(ofB)) - Number(isPrivate(ofA)) || (a < b ? -1 : 1),
   )
@@ -37,7 +38,10 @@ export function fileModesOf(stack: Stack, service: string, all: readonly Mounted
   return Object.fromEntries(found.slice(0, fileModesMax))
 }
 
-/** For a folder that becomes a volume without its files. Undefined if the defaults will do. */
+/**
+ * Returns the mode for a folder that becomes a volume without its files. Undefined if the defaults
+ * will do.
+ */
 export function folderModeOf(
   { dir, reading: { disk } }: Stack,
   path: string,
@@ -77,7 +81,10 @@ function modesOfMount(disk: Disk, project: Access, mount: MountedPath): [string,
   return found
 }
 
-/** Somebody has given such a file to a container's user, with `chown` or by running Compose. */
+/**
+ * Returns `uid:gid` if somebody has given the file to a container's user, with `chown` or by
+ * running Compose.
+ */
 function chosenOwnerOf({ uid, gid, mode, isOwn }: Access, project: Access): string | undefined {
   const isOtherUser = !isOwn && ![0, project.uid].includes(uid)
   const isForGroup = ![0, uid, project.gid].includes(gid) && ((mode >> 3) & 0o7) > (mode & 0o7)

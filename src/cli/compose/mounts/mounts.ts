@@ -65,7 +65,7 @@ export function mountsOf(stack: Stack, history: MountHistory): Map<string, Servi
 }
 
 function addTmpfs({ tmpfs }: ServiceMounts, item: Value, target: string): void {
-  // Every container has this one.
+  // Every container already has `/dev/shm`.
   if (target !== '/dev/shm' && checkTarget(item, target)) tmpfs.push(target)
 }
 
@@ -113,14 +113,17 @@ function addBinds(
   }
   for (const [service, { volumes }] of all) {
     const synced = binds.filter(one => one.mount.service === service && one.place && one.sendsFiles)
-    // With another volume, the service would pause in spite of `:ro`.
+    // The note advises `:ro`, which would not prevent the pause if there were another volume.
     if (synced.length > 0 && synced.length === volumes.length)
       notes.add(pauseNoteOf(service, synced, plans))
   }
   for (const note of mountNotesOf(stack, plans, history)) notes.add(note)
 }
 
-/** Only the first mount counts, or a deploy from another machine would restart a database. */
+/**
+ * The local mode counts only when a folder is first mounted. Otherwise a deploy from another
+ * machine would restart a database.
+ */
 function firstModeOf(stack: Stack, bind: Bind, history: MountHistory): FileMode | undefined {
   const { service, target } = bind.mount
   const isMounted = history.layouts.get(service)?.mounts.some(one => one.target === target)
@@ -165,7 +168,8 @@ function separateIfStoredApart(
       const apart = place && sharing.connect(mount.service, place.volume)
       if (place === undefined || apart === undefined) return bind
       const volume = separateVolumeName(place.volume, apart.own)
-      // The server refuses a plain volume, of which a second one would only be empty.
+      // A second copy of a plain volume would only be empty, so the mount is left as it is, for the
+      // server to refuse.
       if (rankOf(bind) === 1 && !history.volumes.has(volume)) return bind
       reading.notes.add(ownCopyNoteOf(app, bind, apart))
       if (!mount.isReadOnly) written.add(volume)

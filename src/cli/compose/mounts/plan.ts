@@ -103,7 +103,10 @@ class Planner {
     )
   }
 
-  /** A service of an inactive profile stays deployed, and its readers must still see its files. */
+  /**
+   * Whether a deployed service that this deploy leaves out, as for an inactive profile, writes to
+   * the source's volume. The services that read the volume must still see those files.
+   */
   #hasAbsentWriter({ mounts }: Source): boolean {
     const { layouts } = this.#history
     const written = [...layouts]
@@ -151,13 +154,19 @@ class Planner {
     return { volume, subpath: relativePath(outermost.path, path) }
   }
 
-  /** The path and the folders above it, up to a link, whose files are not in the link's folder. */
+  /**
+   * Returns the path and the folders above it. The list ends at a symbolic link, because the files
+   * behind a link are not in the folder that contains the link.
+   */
   #foldersAround(path: string): string[] {
     const isLast = dirname(path) === path || this.#stack.reading.disk.isLink(path)
     return isLast ? [path] : [path, ...this.#foldersAround(dirname(path))]
   }
 
-  /** Files that appear in a folder that began empty are mostly the data of a local run. */
+  /**
+   * Whether the local files are synced into the volume. A folder that began empty is not synced,
+   * because files that appear in it are mostly the data of a local run.
+   */
   #isSynced(source: Source, place: Place): boolean {
     if (!source.hasFiles || source.choice === 'volume' || !this.#history.canSync) return false
     if (source.choice === 'sync' || source.kind === 'file' || this.#wasUploaded(source)) return true

@@ -7,7 +7,7 @@ import type { MountHistory } from './sources.ts'
 
 /** Services and named volumes that are connected by mounts. */
 interface Group {
-  /** Undefined if none of them has data yet. */
+  /** The stored volume that has the group's data; undefined if the group has no data yet. */
   readonly storedIn: string | undefined
 }
 
@@ -26,7 +26,7 @@ export class Sharing {
     this.#history = history
   }
 
-  /** Connects the two, or returns the different stored volumes that prevent that. */
+  /** Joins the groups of a service and a volume, or returns the stored volumes that conflict. */
   connect(service: string, volume: string): StoredApart | undefined {
     const { layouts, storedIn } = this.#history
     const own = this.#services.get(service) ?? { storedIn: layouts.get(service)?.volume }

@@ -12,7 +12,7 @@ import { inspectFolder } from './contents.ts'
 
 /** What earlier deploys have made of the app's mounts. */
 export interface MountHistory {
-  /** The names of its named volumes, also of those that nothing mounts now. */
+  /** The names of the app's named volumes, including those that nothing mounts now. */
   readonly volumes: ReadonlySet<string>
   /** The hashes of the labels of all sources whose files have been uploaded. */
   readonly uploads: ReadonlySet<string>
@@ -38,7 +38,7 @@ export interface Mount {
 
 export interface Source {
   readonly path: string
-  /** Relative to the first file, unless it is a path of the host. */
+  /** The path relative to the first Compose file, unless it is a path of the host. */
   readonly label: string
   readonly isOfHost: boolean
   readonly kind: ReturnType<Disk['kindOf']>

@@ -16,7 +16,10 @@ export function anonymousVolumeName(service: string, target: string): string {
   return volumeName(service, target.slice(1))
 }
 
-/** For the services in the stored volume `storedIn`, which cannot share `volume` with others. */
+/**
+ * Names the separate copy of `volume` for the services whose data is in the stored volume
+ * `storedIn`, and which therefore cannot share `volume` with others.
+ */
 export function separateVolumeName(volume: string, storedIn: string): string {
   return `${volume.slice(0, 68)}.own-${hashOf(`${volume}/${storedIn}`)}`
 }

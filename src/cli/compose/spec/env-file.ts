@@ -1,13 +1,13 @@
 /**
- * Env files as Compose reads them. It expands variables and has other escapes than dotenv, which
- * `cli/env-file.ts` follows, and a password must stay what the running stack has. Pure.
+ * Parses env files as Compose does. Compose expands variables and has other escapes than dotenv,
+ * which `cli/env-file.ts` follows. A password must keep the value that it has under Compose. Pure.
  */
 import { withLineFeeds } from '../../../base/text.ts'
 import { interpolate, type Lookup } from './interpolate.ts'
 import type { Reading } from './reading.ts'
 
 export interface EnvText {
-  /** As messages show it. */
+  /** The path as messages show it. */
   readonly path: string
   readonly text: string
   /** Quotes and dollar signs have no meaning. */
@@ -51,7 +51,7 @@ export function parseEnvFiles(
   return values
 }
 
-/** What looks like the name of a variable may be a part of a password, and so is not shown. */
+/** The warning does not name the unset variable, because that may be part of a password. */
 function expand(template: string, lookup: Lookup, where: string, reading: Reading): string {
   const { text, unset, errors } = interpolate(template, lookup)
   for (const error of errors) reading.refusals.add(`${where} ${error}`)

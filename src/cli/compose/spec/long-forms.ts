@@ -16,7 +16,7 @@ function fields(rewrites: Readonly<Record<string, Rewrite>>): Rewrite {
   }
 }
 
-/** A text is short for a map with this key. */
+/** Returns a rewrite that expands a string into a map with the string under `key`. */
 export function shortFor(key: string): Rewrite {
   return value =>
     typeof value.content === 'string' ? value.withFields({ [key]: value.content }) : value
@@ -38,7 +38,8 @@ function listAsMap(entryOf: (item: Value) => [string, Value]): Rewrite {
 
 const assignments = listAsMap(item => {
   const [name = '', text = null] = item.text().split(/=(.*)/s)
-  // Messages show names, and in `NAME: $PASSWORD` the name would have the password.
+  // A name with white space is dropped: messages show names, and in the mistaken form
+  // `NAME: $PASSWORD` the name would contain the password.
   if (/\s/.test(name)) return ['', item.with('')]
   if (text !== null) return [name, item.with(text)]
   const { origin } = item

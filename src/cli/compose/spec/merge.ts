@@ -2,7 +2,10 @@
 import { targetOf } from './long-forms.ts'
 import { Value } from './value.ts'
 
-/** In `path`, slashes separate the keys, since the name of a service may have dots. */
+/**
+ * The paths whose values are replaced instead of merged. Slashes separate the keys, since the name
+ * of a service may have dots.
+ */
 const replaced =
   /^\/services\/[^/]+\/(?:command|entrypoint|healthcheck\/test|(?:environment|build\/args)\/.*)$/
 

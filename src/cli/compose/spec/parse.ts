@@ -10,7 +10,7 @@ const dialect = {
   secondDocumentFix: 'save it as a file of its own, and name both files',
 }
 
-/** These say where the stack is, and are no secrets. */
+/** Variables that only give the stack's name and directory, and so are not secrets. */
 const publicVariables = ['COMPOSE_PROJECT_NAME', 'PWD']
 
 /** Throws `CliError` for invalid YAML. */

@@ -1,4 +1,4 @@
-/** What one reading of Compose files has opened and found. */
+/** Collects the input files, notes and refusals while Compose files are read. */
 import { decodeText } from '../../../base/text.ts'
 import { relativePath } from '../../../bundler/platform.ts'
 import type { Disk } from '../disk.ts'

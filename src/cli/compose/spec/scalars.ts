@@ -3,7 +3,7 @@ import type { Value } from './value.ts'
 
 const escapes: Readonly<Record<string, string>> = { n: '\n', t: '\t' }
 
-/** No shell reads a command that is one text: Compose only splits it into words. */
+/** Splits a command given as a string into words. As in Compose, no shell interprets it. */
 export function wordsOf(value: Value): string[] {
   if (typeof value.content !== 'string') return value.items().map(one => one.text())
   const line = value.content

@@ -15,7 +15,7 @@ export interface StackInput {
   readonly paths: readonly string[]
   readonly disk: Disk
   readonly env: Variables
-  /** These replace `.env`. */
+  /** The files of `--env-file`, which replace `.env`. */
   readonly envFiles?: readonly EnvText[] | undefined
   readonly profiles?: readonly string[] | undefined
   readonly app?: string | undefined
@@ -23,14 +23,14 @@ export interface StackInput {
 
 export interface Stack {
   readonly name: string
-  /** Unlike `name`, it ignores `--app`. */
+  /** The name that the stack would have without `--app`. */
   readonly ownName: string
   /** The first file, as it was named. */
   readonly file: string
   readonly dir: string
   readonly root: Value
   readonly profiles: readonly string[]
-  /** Those of the active profiles. */
+  /** The services without a profile, and those of the active profiles. */
   readonly services: ReadonlyMap<string, Value>
   readonly reading: Reading
 }

@@ -6,7 +6,7 @@ import { resolve } from 'node:path'
 import type { Lookup } from './interpolate.ts'
 import type { Reading } from './reading.ts'
 
-/** An included or extended file has its own. */
+/** The context in which a file is read. An included or extended file has its own scope. */
 export interface Scope {
   readonly reading: Reading
   /** The base of relative paths. */
@@ -15,17 +15,17 @@ export interface Scope {
 }
 
 export interface Origin {
-  /** Its text refers to variables, whether or not they are set. */
+  /** Whether the value's text refers to variables, set or not. */
   readonly isTemplate?: boolean
   readonly scope: Scope
   /** `file:line` */
   readonly place: string
-  /** Such as `services.web.ports`. */
+  /** The full key, such as `services.web.ports`. */
   readonly key: string
   readonly tag?: 'reset' | 'override' | undefined
   /** The variables whose values are in the text. */
   readonly variables?: readonly string[]
-  /** YAML reads it as a number or a boolean. */
+  /** Whether YAML reads the value as a number or a boolean. */
   readonly isTyped?: boolean
 }
 
@@ -54,7 +54,7 @@ export class Value {
     return new Value(content, this.origin)
   }
 
-  /** A part of what a short form stands for. */
+  /** Creates a value within the long form of this one, with the same origin but no tag. */
   part(content: Content): Value {
     return new Value(content, { ...this.origin, tag: undefined })
   }

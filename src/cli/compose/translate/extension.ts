@@ -10,12 +10,15 @@ import type { Value } from '../spec/value.ts'
 import { composeKeyOf } from '../words.ts'
 import { warnOfVariables } from './settings.ts'
 
-/** These describe code that is not an image, or belong to Fn's formats. */
+/** Fields of app.yaml that describe code other than an image, or belong to Fn's formats. */
 const foreignFields = anyOf(`
   name version schema_version build_image run_image tests content_type exec mode include exclude
   override patch runtime format dialect stages services functions`)
 
-/** A deploy replaces variables in these, but here that has been done. */
+/**
+ * The fields in which a deploy expands variables. Their values are escaped, because Compose's
+ * interpolation has already been applied.
+ */
 const expanded = /x-fnd\.(?:jwt_key|annotations\..*|schedules\..*\.headers\..*)$/
 
 export function serviceExtension(service: Value): FuncFile {

@@ -18,7 +18,7 @@ export function lifeFields(service: Value): Fields {
   }
 }
 
-/** Released versions ignored these keys, so a mistake in them refuses nothing. */
+/** A mistake in these keys causes only a warning, because released versions ignored the keys. */
 function hasStopFirst(service: Value, key: string): boolean {
   const { content } = service.get('deploy', key) ?? {}
   const order = content instanceof Map ? content.get('order') : undefined

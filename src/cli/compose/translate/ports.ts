@@ -8,7 +8,10 @@ import { anyOf } from '../patterns.ts'
 import type { Value } from '../spec/value.ts'
 import type { Fields } from './settings.ts'
 
-/** Some of them speak HTTP, and often without a password, so a start could not tell. */
+/**
+ * Databases are recognized by their image. Some speak HTTP, often without a password, so a start
+ * could not tell them from a web service.
+ */
 const databaseImage = anyOf(`
   postgres(ql)? postgis pgvector timescaledb(-ha)? pgbouncer mysql(-server)? mariadb
   percona(-server)? mongo(db)? redis(mod|-stack(-server)?)? valkey keydb dragonfly memcached
@@ -34,10 +37,10 @@ function imageNameOf(service: Value): string {
 interface Published {
   readonly port: number
   readonly label: string
-  /** It is bound to one address of the host, such as 127.0.0.1. */
+  /** Whether the port is bound to one address of the host, such as 127.0.0.1. */
   readonly isLocal: boolean
   readonly whyPrivate: string | undefined
-  /** The same as an entry of `publish`; undefined if that cannot be what the user wants. */
+  /** The port as an entry of `publish`; undefined if the user cannot want to publish it. */
   readonly entry: string | undefined
 }
 
@@ -84,7 +87,7 @@ function isPublishedBy({ publish = '' }: Fields, { port, label }: Published): bo
   return all.some(one => one.target === port && one.protocol === protocol)
 }
 
-/** The line keeps what `publish` has, because it replaces that line. */
+/** The suggested line repeats the present entries of `publish`, because it replaces them. */
 function publishAdvice(
   name: string,
   own: Fields,
@@ -113,7 +116,7 @@ export function listedPortsOf(service: Value): string {
   return [...new Set(targets)].slice(0, tunnelPortsMax).join()
 }
 
-/** The server knows a database only by its usual port. */
+/** Warns of a database on an unusual port, since the server knows only the usual ones. */
 function warnOfDatabase(name: string, service: Value, { publish = '' }: Fields): void {
   const open = (published.ports.type.read(publish) ?? []).filter(one => !isOnlyLocal(one))
   if (!databaseImage.test(imageNameOf(service))) return
@@ -160,7 +163,10 @@ export function publicFields(name: string, service: Value, own: Fields): Fields 
   return privateFields
 }
 
-/** For a start that waits for the port `awaited`, while the service listens on others. */
+/**
+ * Returns advice for a start that waits for the port `awaited`, while the service listens on other
+ * ports.
+ */
 export function otherPortAdvice(
   service: Value | undefined,
   awaited: number,

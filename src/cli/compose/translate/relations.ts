@@ -9,7 +9,10 @@ import { checked } from './settings.ts'
 const completed = 'service_completed_successfully'
 const conditions = ['service_started', 'service_healthy', completed]
 
-/** By service. `idle` are those with no replicas, for which nobody waits. */
+/**
+ * Returns the dependencies of each service. `idle` are the services with no replicas, for which
+ * nobody waits.
+ */
 export function dependenciesOf(stack: Stack, idle: readonly string[]): Map<string, string[]> {
   const all = new Map<string, string[]>()
   for (const [name, service] of stack.services) {
@@ -69,7 +72,8 @@ export function aliasesOf({ services }: Stack): Map<string, string[]> {
     for (const item of networks.flatMap(one => one.itemsOf('aliases'))) claim(name, item)
     for (const item of service.itemsOf('links')) claim(linkOf(item).name, item, linkOf(item).alias)
   }
-  // These are rarely meant as addresses, so one that is taken or unusable is no mistake.
+  // `container_name` and `hostname` are rarely meant as addresses, so a name that is taken or
+  // unusable is skipped without a refusal.
   for (const key of ['container_name', 'hostname']) {
     for (const [name, service] of services) {
       const alias = service.textOf(key)?.toLowerCase()
@@ -86,7 +90,7 @@ function isAwaitedToEnd(services: Stack['services'], name: string): boolean {
   return services.values().some(one => one.textOf('depends_on', name, 'condition') === completed)
 }
 
-/** For a job: whether the file leaves open that it is meant to end. */
+/** Whether a job is only presumed to be one: its file does not say that it is meant to end. */
 export function isPresumed({ services }: Stack, name: string): boolean {
   return !services.get(name)?.get('x-fnd', 'run_once') && !isAwaitedToEnd(services, name)
 }

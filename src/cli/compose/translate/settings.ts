@@ -69,10 +69,10 @@ export function processFields(service: Value): Fields {
   if ((graceS ?? 0) > waitMaxS) grace?.warn(`is shortened to fnd's maximum of ${waitMaxS} s`)
   const args = commandOf(service.get('command'))
   return {
-    // Docker takes an empty command for none, and runs that of the image.
+    // Docker treats an empty command as unset, and runs the image's command.
     args: args?.length ? args : undefined,
     entrypoint_args: commandOf(service.get('entrypoint')),
-    // This is what remains of `$UID:$GID` without those variables, and Docker runs it as root.
+    // Without its variables, `$UID:$GID` leaves only `:`, which Docker runs as root.
     user: text('user', rows.user, service.textOf('user')?.replace(/^:/, '0:').replace(/:$/, '')),
     working_dir: text('working_dir', rows.workingDir),
     stop_signal: text('stop_signal', rows.stopSignal, signal && `SIG${signals[signal] ?? signal}`),
@@ -107,7 +107,7 @@ export function healthFields(service: Value): Fields {
   const check = service.get('healthcheck')
   if (check === undefined) return {}
   const command = check.get('disable')?.flag() ? [] : commandOf(check.get('test'), testOf)
-  // That also turns off the image's own check.
+  // An empty health command also turns off the image's own check.
   if (command?.length === 0) return { health_command: [] }
   const seconds = (key: string, setting: Setting) =>
     checked(setting, check.get(key), secondsOf(check.get(key)) || undefined)
@@ -134,10 +134,13 @@ function testOf(test: Value): string[] {
 
 const granted =
   /^(?:CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|NET_BIND_SERVICE|SET[GU]ID|SETPCAP|SYS_CHROOT)$/
-/** Servers ask for these to tune themselves, or to restore Docker's defaults, and run without. */
+/**
+ * Capabilities that servers request to tune themselves, or to restore Docker's defaults, but can
+ * run without.
+ */
 const dispensable = /^(?:IPC_LOCK|SYS_NICE|SYS_RESOURCE|NET_RAW|MKNOD|AUDIT_WRITE|SETFCAP)$/
 
-/** For the keys whose verdict depends on each of their entries. */
+/** Checks `cap_add` and `extra_hosts`, whose verdict depends on each of their entries. */
 export function checkHostAccess(service: Value): void {
   for (const item of service.itemsOf('cap_add')) {
     const name = item.text().toUpperCase().replace(/^CAP_/, '')

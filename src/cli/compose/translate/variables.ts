@@ -20,7 +20,7 @@ export function assignedText({ root }: Stack, name: string, value: Value): strin
   return value.content === null ? root.origin.scope.lookup(name) : value.text()
 }
 
-/** Only what is written in the file itself becomes config. */
+/** Only values written in the Compose file itself become config. All others become secrets. */
 export function environmentOf(stack: Stack, service: Value): Environment {
   // The env files of an included service do not see the variables of its own `.env`.
   const { reading, lookup } = stack.root.origin.scope
@@ -97,7 +97,7 @@ export function grantsOf(stack: Stack, service: Value): Grants {
         grants.external.push(grants.secretFiles[target])
       } else if (file !== undefined) grants.files.push({ ...file, target, read_only: true })
       else {
-        // A variable of the service may have the same name as the secret.
+        // The prefix avoids a clash with a variable of the service that has the secret's name.
         const name = `${fileSecretPrefix}${section}.${source}`
         grants.secretFiles[target] = name
         grants.secrets[name] = secretTextOf(definition) ?? ''
