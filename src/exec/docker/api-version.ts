@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http'
 import type Docker from 'dockerode'
 
-/** The newest that fnd was tested with. */
+/** The newest API version that fnd was tested with. */
 const newestKnown = '1.51'
 
 /** Pings the daemon. Returns the path prefix, such as `v1.41`; undefined if it reports none. */
@@ -20,7 +20,7 @@ function isUnknown(version: string): boolean {
   return version.localeCompare(newestKnown, 'en', { numeric: true }) > 0
 }
 
-/** The library's own ping hides the headers. */
+/** Sends the request itself, because dockerode's `ping` hides the response headers. */
 function ping(docker: Docker): Promise<IncomingMessage> {
   const request = { path: '/_ping', method: 'GET', isStream: true, statusCodes: { 200: true } }
   return new Promise((resolve, reject) => {

@@ -32,7 +32,7 @@ import {
 import type { FnSpec, StartSpec } from '../driver.ts'
 import { addClaim, claimFileOf, writtenUploadsDirOf } from './upload-claims.ts'
 
-/** Both have a directory for each container. */
+/** Each of the two roots has a subdirectory for each container. */
 export interface FileRoots {
   readonly files: string
   readonly secrets: string
@@ -49,7 +49,10 @@ const filesDirName = 'container-files'
 /** A tmpfs of fnd's own would not do, because the daemon does not see the mounts of fnd's unit. */
 const memoryDir = '/dev/shm'
 
-/** They follow from the path, so that a node also finds those from before a recovery or restore. */
+/**
+ * The roots depend only on the path of the data directory, so that a node also finds the files from
+ * before a recovery or restore.
+ */
 export function fileRootsOf(dataDir: string): FileRoots {
   const node = Bun.SHA256.hash(resolve(dataDir), 'hex').slice(0, 16)
   return { files: resolve(dataDir, filesDirName), secrets: join(memoryDir, `fnd-secrets-${node}`) }
@@ -150,14 +153,14 @@ export class ContainerFiles {
     return [...new Set(lists.flat())]
   }
 
-  /** The sweep of stray containers retries a failure. */
+  /** Removes a container's directories. If that fails, the sweep of stray containers retries it. */
   remove(containerId: string): Promise<void> {
     return this.#removals.run(() => this.#remove(containerId))
   }
 
   async close(): Promise<void> {
     await this.#removals.settled()
-    // This fails if there is none, or if containers that go on running have files in it.
+    // The removal fails if the directory is missing, or has files of containers that keep running.
     await rmdir(this.roots.secrets).catch(() => undefined)
   }
 
@@ -193,7 +196,10 @@ async function isOwnDirectory(path: string): Promise<boolean> {
   return found?.isDirectory() === true && found.uid === process.geteuid?.()
 }
 
-/** It keeps the machine's users out. With `userns-remap`, the runtime enters it as `root`. */
+/**
+ * Creates a root directory that the machine's other users cannot enter. With `userns-remap`, the
+ * container runtime must be able to enter it with the ids in `root`.
+ */
 async function makeRoot(path: string, root: Ids): Promise<void> {
   await mkdir(path, { recursive: true, mode: 0o700 })
   if (!(await isOwnDirectory(path)))
@@ -203,7 +209,7 @@ async function makeRoot(path: string, root: Ids): Promise<void> {
   await chmod(path, 0o710)
 }
 
-/** Stored files are read-only, and have no owner. */
+/** Sets modes and owners recursively, because stored files are read-only and have no owner. */
 async function handOver(
   path: string,
   seenAt: string,

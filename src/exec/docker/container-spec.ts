@@ -51,7 +51,7 @@ export interface ContainerPlan {
    */
   readonly userProcessesMax: number | undefined
   readonly cpuShares?: number | undefined
-  /** The image's, to which the paths of a volume are relative. */
+  /** The image's working directory, to which the paths of a volume are relative. */
   readonly workingDir?: string | undefined
   readonly service?: ServicePlan | undefined
   /** Where the mounted files of a service are. */
@@ -60,7 +60,10 @@ export interface ContainerPlan {
 
 /** How the container of a web service differs from that of a function. */
 export interface ServicePlan {
-  /** `web` or the name of a worker. Undefined for what runs once, and so does not outlive fnd. */
+  /**
+   * `web` or the name of a worker. Undefined for a command that runs once, and so does not outlive
+   * fnd.
+   */
   readonly process: string | undefined
   /** Empty for the image's own command. */
   readonly command: Pick<ContainerCreateOptions, 'Entrypoint' | 'Cmd'>
@@ -68,23 +71,23 @@ export interface ServicePlan {
   readonly user: string | undefined
   /** Undefined if root owns all mounted files, with the default modes. */
   readonly filePermissions?: FilePermissions | undefined
-  /** As 0.6.0 would have started it. Its containers are still adopted. */
+  /** The command and init that fnd 0.6.0 would have used, so that its containers are adopted. */
   readonly asReleased?: Pick<ServicePlan, 'command' | 'needsInit'>
   readonly stopSignal: string
   readonly openFilesMax: number
   readonly needsInit: boolean
-  /** Replaces the limits of `createOptions`, without a part in the decision on an adoption. */
+  /** Replaces the limits of `createOptions`. Does not affect whether a container is adopted. */
   readonly limits?: ServiceLimits
   /** Variables of the image that the container does not get. */
   readonly unsetVariables?: readonly string[] | undefined
-  /** The terminal and the input that its settings ask for. Nobody types into them. */
+  /** Whether the service's settings ask for a terminal and an open stdin. Neither gets input. */
   readonly hasTerminal?: boolean | undefined
   readonly keepsStdinOpen?: boolean | undefined
   /** Set for a one-off command. */
   readonly input: 'pipe' | 'terminal' | undefined
 }
 
-/** What entry points need to prepare files, to change their user, and to signal that user. */
+/** The capabilities that entry points need to prepare files, change user and signal that user. */
 const serviceCapabilities = [
   'CHOWN',
   'DAC_OVERRIDE',
@@ -138,7 +141,7 @@ export function labelsOf(
   }
 }
 
-/** Whether it runs as uid 1000 without capabilities, whatever user its image names. */
+/** Whether the container runs as uid 1000 without capabilities, whatever user its image names. */
 export function isConfined(spec: FnSpec, config: DockerConfig): boolean {
   if (spec.isService) return false
   if (config.isRootForbidden) return true
@@ -153,7 +156,8 @@ export function isOldRoute({ route, format }: FnSpec): boolean {
 /** Undefined for a container that may have any name. */
 export function fixedHostNameOf({ spec, env }: Pick<ContainerPlan, 'spec' | 'env'>) {
   const { hostName, isOneShot } = spec.service ?? {}
-  // Workers and `fnd exec` keep names of their own, so that this one leads them to the server.
+  // Workers and `fnd exec` keep their own host names, so that for them `hostName` resolves to the
+  // server.
   const isMain = env.FND_PROCESS === undefined || (isOneShot && spec.purpose === 'release')
   if (spec.isService && isMain && hostName !== undefined) return hostName
   const { hasFixedHostName } = policyOf(spec, spec.purpose)
@@ -214,13 +218,13 @@ function serviceHostConfig(
     Init: service.needsInit,
     ReadonlyRootfs: false,
     Tmpfs: Object.fromEntries((spec.service?.tmpfs ?? []).map(path => [path, 'exec,mode=1777'])),
-    // What is stored there counts towards the memory limit, so no second limit is needed.
+    // Files in /dev/shm count towards the memory limit, so no second limit is needed.
     ShmSize: Math.max(dockerShmMb, spec.memoryMb) * mib,
     CapDrop: ['ALL'],
     // A program with this file capability, such as Caddy, cannot be executed without it.
     CapAdd: ['NET_BIND_SERVICE', ...(config.isRootForbidden ? [] : serviceCapabilities)],
     SecurityOpt: ['no-new-privileges'],
-    // `withServiceLimits` replaces this value, by which running containers are still recognized.
+    // `withServiceLimits` replaces this value, but it is in the hash that decides on an adoption.
     PidsLimit: limits.pidsMax * servicePidsFactor,
   }
 }
@@ -282,8 +286,8 @@ export function diskLimitOf({ fsMbMax }: DockerConfig): HostConfig {
 }
 
 /**
- * Adds what daemon.json or containers.conf would otherwise decide. It is no part of
- * `createOptions`, whose hash decides on an adoption, because 0.6.0 did not set it.
+ * Sets the options that daemon.json or containers.conf would otherwise decide. fnd 0.6.0 did not
+ * set them, so they stay out of `createOptions`, whose hash decides on an adoption.
  */
 export function overrideDefaults(
   { isPodman, hasCgroupV2 }: Pick<EngineFacts, 'isPodman' | 'hasCgroupV2'>,
@@ -294,7 +298,7 @@ export function overrideDefaults(
     ShmSize: Math.max(dockerShmMb * mib, host.Memory ?? 0),
     // Programs read their limits at the top of /sys/fs/cgroup, which would be that of the host.
     ...(hasCgroupV2 && { CgroupnsMode: 'private' }),
-    // Docker has no other default for these, and refuses the word.
+    // Docker has no other default for these two modes, and refuses the value `private`.
     ...(isPodman && { PidMode: 'private', UTSMode: 'private' }),
     ...host,
   }

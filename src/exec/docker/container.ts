@@ -34,11 +34,11 @@ export interface ContainerOptions {
   /** Receives stdout instead of `output`, for the stdio formats; there is a stdin then. */
   readonly stdout: ContainerStdio | undefined
   readonly service?: Pick<ServicePlan, 'stopSignal' | 'input' | 'hasTerminal'> | undefined
-  /** Set if an earlier process of fnd has created it. */
+  /** The creation time of a container that an earlier process of fnd has created. */
   readonly createdMs?: number
   /**
-   * A daemon that does not respond then never costs it its stop signal, and it does not count as
-   * removed while it may still write.
+   * If set, the container gets its stop signal even when the daemon is unresponsive, and does not
+   * count as removed while it may still write.
    */
   readonly alwaysStopsGracefully?: boolean
 }
@@ -73,13 +73,16 @@ const decoder = new TextDecoder()
 
 export class Container {
   readonly id: string
-  /** Settles when it is removed, unknown to the daemon, or stopped and `isHeld`. Never rejects. */
+  /**
+   * Settles when the container is removed, is unknown to the daemon, or has stopped while `isHeld`.
+   * Never rejects.
+   */
   readonly removed: Promise<Exit>
-  /** Set by the gate of its volume. */
+  /** Why the container is being stopped. Set by the code that manages its volume. */
   stopReason: string | undefined
-  /** It still runs, because fnd had to exit before its stop signal could be sent. */
+  /** The container still runs, because fnd had to exit before it could send the stop signal. */
   isAbandoned = false
-  /** fnd began to stop it while it ran, so its exit code says nothing about its work. */
+  /** fnd began to stop the running container, so the exit code says nothing about its work. */
   wasAskedToStop = false
   readonly #options: ContainerOptions
   readonly #settle: (exit: Exit) => void
@@ -119,7 +122,7 @@ export class Container {
     this.#freezer = new Freezer(target, !options.alwaysStopsGracefully)
   }
 
-  /** Whether an earlier process of fnd has started it. */
+  /** Whether an earlier process of fnd has started the container. */
   get isAdopted(): boolean {
     return this.#options.createdMs !== undefined
   }
@@ -129,12 +132,12 @@ export class Container {
     return this.#tail.trim()
   }
 
-  /** Set once it has exited or was removed. */
+  /** Set once the container has exited or was removed. */
   get exit(): Exit | undefined {
     return this.#exit
   }
 
-  /** Settles when its process has exited; the container may still exist. */
+  /** Settles when the main process has exited; the container may still exist. */
   get exited(): Promise<Exit> {
     return this.#exited.promise
   }
@@ -148,7 +151,7 @@ export class Container {
     return this.#stdin
   }
 
-  /** Rejects with `FndError` or `DockerRefusal`; the caller removes it then. */
+  /** Rejects with `FndError` or `DockerRefusal`; the caller must then remove the container. */
   async start(): Promise<void> {
     await this.#attach()
     if (this.#options.stdout ?? this.#options.service?.input) await this.#attachStdin()
@@ -168,7 +171,10 @@ export class Container {
     else if (state !== 'unknown' && !state.Running) await this.#onExit(state)
   }
 
-  /** From now on, `stop` and `remove` only wait for it to end by itself. It can still be frozen. */
+  /**
+   * From now on, `stop` and `remove` only wait for the container to exit by itself. Freezing still
+   * works.
+   */
   leaveRunning(): void {
     this.#isLeftRunning = this.#hasStarted && this.#removing === undefined
   }
@@ -196,12 +202,14 @@ export class Container {
     if (isInContainer(state.Pid, this.id)) this.#pid = state.Pid
   }
 
-  /** Whether the daemon must keep its files, even after `remove`. */
+  /** Whether the daemon must keep the container's files, even after `remove`. */
   get isHeld(): boolean {
     return this.#holds > 0
   }
 
-  /** Its files stay until the result is disposed of. Undefined if fnd cannot read them. */
+  /**
+   * Keeps the container's files until the result is disposed of. Undefined if fnd cannot read them.
+   */
   holdFiles(): HeldFiles | undefined {
     const { id, pid } = this
     if (pid === undefined || this.#removing !== undefined) return undefined
@@ -213,7 +221,9 @@ export class Container {
     return files
   }
 
-  /** Its stop signal, then SIGKILL after `graceMs`; resolves when it is removed. */
+  /**
+   * Sends the stop signal, then SIGKILL after `graceMs`. Resolves when the container is removed.
+   */
   async stop(graceMs: number): Promise<void> {
     if (graceMs > 0 && !this.#hasEnded && !this.isLeftRunning) {
       this.wasAskedToStop = true
@@ -248,7 +258,8 @@ export class Container {
         return await this.#signalThroughDaemon(signal, graceMs)
       } catch (cause) {
         if (!isOperational(cause)) throw cause
-        // It has just exited. Its status arrives in a moment, and is lost once it is removed.
+        // The container has just exited. Its exit status arrives in a moment, and a removal before
+        // that would lose it.
         if (!isUnavailable(cause)) return Math.min(graceMs, exitStatusWaitMs)
       }
       if (!alwaysStopsGracefully || hasExitedOnHost(this)) break
@@ -261,7 +272,8 @@ export class Container {
 
   /** Returns what is left of `graceMs`. */
   async #signalThroughDaemon(signal: string, graceMs: number): Promise<number> {
-    // Podman, and Docker for some images, would leave it frozen for all of its grace period.
+    // Podman, and Docker for some images, would leave a paused container frozen for its whole grace
+    // period.
     if (this.#freezer.isPaused) await this.resume()
     const leftMs = graceMs - (await this.#stopBehindShell(signal, graceMs))
     const { pid } = this
@@ -295,7 +307,9 @@ export class Container {
     return this.#removing
   }
 
-  /** Has the daemon delete it with its files, held or not. False if the daemon is down. */
+  /**
+   * Has the daemon delete the container with its files, held or not. False if the daemon is down.
+   */
   delete(): Promise<boolean> {
     return reachesDaemon(
       this.#request(handle => handle.remove({ force: true, v: true }), removeTimeoutMs),
@@ -316,7 +330,7 @@ export class Container {
     this.#release()
   }
 
-  /** Repeats `end` until it is certain that nothing writes, or until fnd has to exit. */
+  /** Repeats `end` until it is certain that the container has stopped, or until fnd has to exit. */
   async #confirm(end: () => Promise<boolean>): Promise<void> {
     for (;;) {
       const ending = end()
@@ -354,7 +368,7 @@ export class Container {
       await this.pause()
       thaw.defer(() => this.#freezer.thaw())
     } catch (cause) {
-      // One that has just exited cannot be paused, and writes nothing more.
+      // A container that has just exited cannot be paused, but it writes nothing more either.
       if (!(await resolvesWithin(systemClock, this.exited, exitStatusWaitMs))) throw cause
     }
     return thaw
@@ -378,7 +392,7 @@ export class Container {
     try {
       await this.#request(act, requestTimeoutMs)
     } catch (cause) {
-      // It has exited meanwhile, or the daemon is down or has no such request.
+      // The container has exited meanwhile, or the daemon is down or does not support the request.
       if (!isOperational(cause)) throw cause
     }
   }

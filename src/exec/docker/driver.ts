@@ -46,7 +46,7 @@ import { containerCpuMs, containerMemoryBytes } from './usage.ts'
 export interface ImageSource {
   /** Pulls the image if necessary. Rejects with `FndError`. */
   ensure(spec: FnSpec): Promise<ImageInfo>
-  /** The progress of its pull; undefined if none is running. */
+  /** The progress of the image's pull; undefined if none is running. */
   progressOf(spec: FnSpec): string | undefined
 }
 
@@ -121,7 +121,10 @@ export class DockerDriver implements Driver {
     this.#launcher.leaveRunning()
   }
 
-  /** A container outlives a removal that the daemon did not answer. */
+  /**
+   * Removes untracked containers that mount a volume. They remain if the daemon did not respond to
+   * their removal.
+   */
   removeVolumeStrays(): Promise<void> {
     return this.#sweeping.run(() => this.#launcher.removeVolumeStrays())
   }
@@ -138,7 +141,7 @@ export class DockerDriver implements Driver {
     return this.#launcher.running()
   }
 
-  /** Ids of the images that instances run, between their containers too. */
+  /** Ids of the images that instances use, even if an instance has no container at the moment. */
   imagesInUse(): Iterable<string> {
     return [...this.#images.values(), ...(this.#services?.imagesInUse() ?? [])]
   }
@@ -243,7 +246,7 @@ export class DockerDriver implements Driver {
     await this.#sweeping.settled()
     await Promise.all([this.#launcher.close(), this.#probing.settled()])
     this.#options.engine.close()
-    // Where they could not be opened there is nothing to remove.
+    // If the socket directories could not be opened, there is nothing to remove.
     const dirs = await this.#dirs?.catch(() => undefined)
     await dirs?.removeAll()
   }

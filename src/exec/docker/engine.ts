@@ -43,14 +43,14 @@ export interface EngineFacts {
   readonly isPodman: boolean
   readonly hasCpuWeights: boolean
   readonly hasCgroupV2: boolean
-  /** Without these, the daemon starts containers all the same. */
+  /** A daemon that lacks one of these three features still starts containers, but without it. */
   readonly hasMemoryLimits: boolean
   readonly hasPidsLimits: boolean
   readonly hasSeccomp: boolean
-  /** Its `data-root`, on its own host. */
+  /** The daemon's `data-root`, as a path on the daemon's host. */
   readonly rootDir: string
   readonly hasContainerdStore: boolean
-  /** Docker reports it since version 27. */
+  /** The path of containerd's socket, which Docker reports since version 27. */
   readonly containerdSocket: string | undefined
 }
 
@@ -97,12 +97,15 @@ export class Engine {
     return this.#state
   }
 
-  /** Whether what must not be given up may wait for the daemon without a limit. */
+  /**
+   * Whether the graceful stop of a container may wait for the daemon without a time limit. False
+   * once the node is stopping.
+   */
   get isAwaited(): boolean {
     return !this.#isClosed && this.#options.isAwaited?.() === true
   }
 
-  /** Which images this node can run now. */
+  /** The architecture of the images that this node can run now, or `noDaemon`. */
   get architecture(): string {
     const { kind } = this.#state
     return kind === 'absent' || kind === 'down' ? noDaemon : architectureOf(process.arch)
@@ -212,7 +215,9 @@ export class Engine {
     return !isHostGiven && this.#host.kind === 'unix' && !existsSync(this.#host.path)
   }
 
-  /** The library takes time and memory to load, and many nodes never need it. */
+  /**
+   * Loads dockerode on first use, because that takes time and memory, and many nodes never need it.
+   */
   #docker(): Promise<Docker> {
     this.#client ??= connect(this.#host)
       .then(withoutRedirects)
@@ -285,7 +290,7 @@ export class Engine {
     if (state.kind !== 'up') this.#facts = undefined
     if (state.kind === 'down') {
       this.#probeIn(probeDownMs)
-      // Its certificates may have been renewed by the time it is back.
+      // The TLS certificates may have been renewed by the time the daemon is back.
       this.#client = undefined
       // Requests to a daemon that hangs fail now instead of at their own timeouts.
       for (const abort of [...this.#pending]) abort(state.reason)

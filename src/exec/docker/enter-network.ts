@@ -45,8 +45,8 @@ export function listenInNetworkOf(pid: number, listen: () => Disposable): Dispos
 }
 
 /**
- * The network of a running container or holder, or the reason why fnd cannot enter it. It can be
- * used until `resources` is disposed of. Throws a system error.
+ * The network of a running container or holder, or the reason why fnd cannot enter it. The network
+ * can be used until `resources` is disposed of. Throws a system error.
  */
 export function openNetworkOf(
   { Id, State, Config, HostsPath, NetworkSettings }: ContainerInspectInfo,

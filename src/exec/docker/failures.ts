@@ -1,4 +1,4 @@
-/** Tells the ways apart in which a request to the Docker daemon fails. */
+/** Classifies the failures of requests to the Docker daemon. */
 import { FndError } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
 import { DockerError } from './engine.ts'
@@ -13,7 +13,10 @@ export function isUnavailable(cause: unknown): boolean {
   return cause instanceof FndError && cause.code === 'docker-unavailable'
 }
 
-/** A refusal counts too: the container is gone or being removed, or the sweep will remove it. */
+/**
+ * Whether the daemon responded to a removal. An error response counts too: the container is then
+ * gone or being removed, or the sweep will remove it.
+ */
 export async function reachesDaemon(removal: Promise<unknown>): Promise<boolean> {
   try {
     await removal

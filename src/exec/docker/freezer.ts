@@ -16,26 +16,29 @@ export interface FreezerTarget {
   request(act: (handle: Handle) => Promise<unknown>, timeoutMs: number): Promise<unknown>
   /** Undefined while the daemon does not respond. */
   isPausedNow(): Promise<boolean | undefined>
-  /** It has exited, is being removed, or is no longer this process's concern. */
+  /** Whether the container has exited, is being removed, or has been detached from this process. */
   isOver(): boolean
   remove(): Promise<void>
 }
 
 const responseMsMax = 5000
-/** A stalled daemon executes its requests when it goes on, so their results must not be lost. */
+/** A stalled daemon executes pending requests when it recovers, so their results are awaited. */
 const lateResponseMsMax = 600_000
 const retryMs = 200
 const refusalsMax = 3
 /** How long the daemon gets to resume a container, before fnd thaws its cgroup. */
 const thawAfterMs = 1000
 
-/** Its methods reject with `FndError`. */
+/** The methods reject with `FndError`. */
 export class Freezer {
   /** Also true while the result of a request is unknown. */
   isPaused = false
-  /** Counts the pauses and resumes, so that others can tell whether one came between. */
+  /** Counts the pauses and resumes, so that others can tell whether one has happened meanwhile. */
   requests = 0
-  /** Docker deadlocks if a container is paused while a command starts in it, so they take turns. */
+  /**
+   * Runs pauses and starts of commands one at a time. Docker deadlocks if a container is paused
+   * while a command starts in it.
+   */
   readonly turns = new Serial()
   /** Receives the reason why the container stays frozen, and undefined once it runs again. */
   onOutage: ((reason: string | undefined) => void) | undefined
@@ -56,7 +59,7 @@ export class Freezer {
    * removed, and any other is resumed as soon as the daemon responds again.
    */
   async pause(): Promise<void> {
-    // A late resume would let it write during a snapshot.
+    // A late resume would let the container write during a snapshot.
     if (this.#resuming !== undefined) throw noResponse()
     const pausing = this.turns.run(() => this.#change(handle => handle.pause()))
     try {

@@ -12,7 +12,7 @@ import { isInContainer } from './usage.ts'
 export interface RunningContainer {
   readonly id: string
   readonly pid: number
-  /** Older files are those of the image. */
+  /** Files that are older than the container belong to the image. */
   readonly createdMs: number
 }
 
@@ -28,7 +28,7 @@ export function holdContainerFiles(
   const layout = readLayout(pid)
   // The pid is checked last, because another process may have got it in the meantime.
   if (root === undefined || layout === undefined || !isInContainer(pid, id)) return undefined
-  // Mounts fall apart when the container exits, so each needs a descriptor of its own.
+  // The mounts are detached when the container exits, so each needs a descriptor of its own.
   const dirs = layout.writableMounts.flatMap((seenAt): WritableDir[] => {
     let path: string | undefined = root
     for (const name of seenAt.split('/')) path &&= openDirectory(`${path}/${name}`, opened)

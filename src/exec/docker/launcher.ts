@@ -43,7 +43,7 @@ export interface LauncherOptions extends SurvivorDeps {
   readonly dataDir: string
   readonly config: DockerConfig
   readonly limits: ContainerLimits
-  /** No container outlives a change of these. */
+  /** The server's settings that affect containers. After a change, no container is adopted. */
   readonly serverSettings: string
   readonly newId: () => string
   readonly onNotice: (detail: string) => void
@@ -51,7 +51,7 @@ export interface LauncherOptions extends SurvivorDeps {
 
 export interface LaunchRequest {
   readonly spec: StartSpec
-  /** The instance under which its output is logged. */
+  /** The instance under which the container's output is logged. */
   readonly instanceId: string
   /** Unique to the container; an instance may have several. */
   readonly containerId: string
@@ -82,11 +82,13 @@ export class ContainerLauncher {
   /** By `containerId`, from before the container is created until it is removed. */
   readonly #containers = new Map<string, Container | undefined>()
   readonly #specs = new WeakMap<Container, StartSpec>()
-  /** Those that a later process of fnd can adopt. */
+  /** The containers that a later process of fnd can adopt. */
   readonly #adoptable = new WeakSet<Container>()
   /** Stopped containers whose files a volume is about to get, by Docker's id. */
   readonly #held = new Map<string, Container>()
-  /** Docker's ids of those that are left to the next run, which the sweep must not kill. */
+  /**
+   * Docker's ids of the containers that are left to the next run, which the sweep must not kill.
+   */
   readonly #abandoned = new Set<string>()
   readonly #launches = new Set<Promise<unknown>>()
   readonly #weights = new ContainerWeights()
@@ -263,9 +265,10 @@ export class ContainerLauncher {
       this.#throwIfClosed()
       const plan = { ...creation.plan, network: network.mode, cpuShares: weight?.shares }
       const options = label ? withServiceLabel(plan, label) : createOptions(plan)
-      // It is not among the options that decide on an adoption, because 0.6.0 did not set it.
+      // The label has no part in the decision on an adoption, because 0.6.0 did not set it.
       options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
-      // The daemon's own runs of a HEALTHCHECK could meet the pause of a snapshot; see `Freezer`.
+      // The daemon's own runs of a HEALTHCHECK could coincide with the pause for a snapshot; see
+      // `Freezer`.
       if (spec.mount !== undefined) options.Healthcheck = { Test: ['NONE'] }
       options.name = readableNameOf(plan)
       options.HostConfig = overrideDefaults(await engine.facts(), options.HostConfig)
@@ -295,7 +298,9 @@ export class ContainerLauncher {
     }
   }
 
-  /** If the container still exists, the sweep of strays removes them after it has gone. */
+  /**
+   * Removes a container's mounted files, or leaves that to the sweep if the container still exists.
+   */
   async #removeFiles(spec: StartSpec, id: string, container: Container | undefined): Promise<void> {
     if (container?.isLeftRunning || container?.isAbandoned || container?.isHeld) return
     if (spec.files || spec.secretFiles) await this.#files.remove(id)

@@ -4,7 +4,10 @@ import { nodeLabel } from './container-spec.ts'
 import type { Engine } from './engine.ts'
 import { isOperational } from './failures.ts'
 
-/** Stopped containers count, since they may start again. Undefined if the daemon cannot tell. */
+/**
+ * Whether a container that is not fnd's has this name on one of the networks. Stopped containers
+ * count, since they may start again. Undefined if the daemon cannot tell.
+ */
 export async function isNameOnNetworks(
   engine: Engine,
   networks: readonly string[],

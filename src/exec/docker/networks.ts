@@ -21,9 +21,9 @@ import { isSnap, snapAdvice, snapProblem } from './snap.ts'
 export interface Network {
   /** Docker's NetworkMode. */
   readonly mode: string
-  /** Its holder, and what fnd has opened in it. */
+  /** The network's holder container, and what fnd has opened in the network. */
   readonly resources: DisposableStack
-  /** Releases those. Idempotent. */
+  /** Releases `resources`. Idempotent. */
   release(): void
 }
 
@@ -245,7 +245,7 @@ export class Networks {
     const container = await engine
       .request(docker => docker.createContainer(options))
       .catch(cause => {
-        // If it was created anyway, the sweep removes it. The image may have been deleted.
+        // If the holder was created anyway, the sweep removes it. The image may have been deleted.
         this.known.delete(label)
         if (cause instanceof DockerError) this.#image = undefined
         throw cause
@@ -276,7 +276,7 @@ export class Networks {
       )
     } catch (cause) {
       if (!isOperational(cause)) throw cause
-      // It is gone, or being removed. The driver's next sweep finds any other leftover.
+      // The holder is gone, or being removed. The driver's next sweep finds any other leftover.
       if (cause instanceof DockerError && [404, 409].includes(cause.statusCode)) return
       this.#options.onNotice(`cannot remove network holder ${id.slice(0, 12)}: ${cause.message}`)
     } finally {

@@ -17,7 +17,7 @@ export interface DockerOptions
   readonly credentials: (appId: string) => AppCredentials
   readonly files: ImageFiles
   readonly log: Logger
-  /** A node that stops does not wait for a daemon that is down. Absent: it never does. */
+  /** A node that stops does not wait for a daemon that is down. If absent, fnd never waits. */
   readonly isNodeRunning?: () => boolean
 }
 

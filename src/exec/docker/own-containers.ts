@@ -25,8 +25,8 @@ export const holderImage: OwnImage = {
 const probeImage: OwnImage = { name: 'fnd.io/probe:1', file: 'probe', program: exitProgram }
 
 /**
- * Each program needs one thread and a few pages. But the limits already bind `runc init`, which
- * precedes it, has several threads and 4 MB, and aborts if it cannot start a further thread.
+ * Each program needs one thread and a few pages. But the limits already apply to `runc init`, which
+ * runs first, has several threads and 4 MB, and aborts if it cannot start a further thread.
  */
 const memoryBytes = 32 * 1024 * 1024
 const threadsMax = 64
@@ -84,13 +84,13 @@ export function ownContainerOptions(
       Ulimits: Object.entries(limits).flatMap(([Name, max]) =>
         max === undefined ? [] : { Name, Soft: max, Hard: max },
       ),
-      // The programs print nothing, but the runtime says there why it could not execute one.
+      // The programs print nothing, but the runtime logs why it could not execute one.
       LogConfig: { Type: 'json-file', Config: {} },
     }),
   }
 }
 
-/** Completes a sentence about the container. */
+/** Returns "has exited with code …" and the output, to follow a container's name in a message. */
 export async function describeExit(engine: Engine, id: string, code: number): Promise<string> {
   const lines = await readKeptOutput(engine, id)
   const output = lines

@@ -14,7 +14,10 @@ const recordingMs = 250
 /** A signal that was sent longer before the exit, as for a reload, is not its cause. */
 const signalAgeMsMax = 600_000
 
-/** Returns false if the daemon cannot tell, so that the service is started again. */
+/**
+ * Whether the container exited by itself, without a signal from the daemon. False if the daemon
+ * cannot tell, so that the service is started again.
+ */
 export async function hasExitedUnasked(
   engine: Engine,
   containerId: string,

@@ -7,7 +7,7 @@ import { isInContainer } from './usage.ts'
 
 export interface LocalContainer {
   readonly id: string
-  /** That of its init process; undefined if it is not known. */
+  /** The pid of the container's init process; undefined if it is not known. */
   readonly pid: number | undefined
 }
 
@@ -15,7 +15,7 @@ export interface ShellTarget {
   readonly pid: number
   request(act: (handle: Handle) => Promise<unknown>): Promise<unknown>
   hasEnded(): boolean
-  /** Adds a line to its output. */
+  /** Adds a line to the container's output. */
   note(line: string): void
 }
 
@@ -31,7 +31,7 @@ export async function stopBehindShell(
   if (programs.length === 0) return 0
   const startMs = performance.now()
   const isWaiting = () => !target.hasEnded() && programs.some(isRunning)
-  // Unless fnd is root, it may signal them only from inside.
+  // Unless fnd is root, it may signal the programs only from inside.
   const pids = programs.map(({ innerPid }) => innerPid).join(' ')
   const Cmd = ['/bin/sh', '-c', `kill -${signalNumberOf(signal)} ${pids}`]
   try {
@@ -46,7 +46,7 @@ export async function stopBehindShell(
   return performance.now() - startMs
 }
 
-/** Returns whether it was sent, which needs root and a container on this machine. */
+/** Returns whether the signal was sent, which needs root and a container on this machine. */
 export function signalFromHost({ id, pid }: LocalContainer, signal: string): boolean {
   const number = signalNumberOf(signal)
   if (pid === undefined || !isInContainer(pid, id) || !Number.isInteger(number)) return false
@@ -61,7 +61,7 @@ export function signalFromHost({ id, pid }: LocalContainer, signal: string): boo
   }
 }
 
-/** False if that cannot be seen from here. */
+/** Checks for the container's exit without the daemon. False if its pid is not known. */
 export function hasExitedOnHost({ id, pid }: LocalContainer): boolean {
   return pid !== undefined && !isInContainer(pid, id)
 }

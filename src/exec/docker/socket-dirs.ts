@@ -43,7 +43,7 @@ type Writer = 'fn' | 'any'
 export interface SocketDirs {
   /** Creates a directory. Throws a system error if the host refuses. */
   make(name: string, writer: Writer): SocketDir
-  /** Removes all of them; their containers should be gone. Never rejects. */
+  /** Removes all directories; their containers should be gone. Never rejects. */
   removeAll(): Promise<void>
 }
 

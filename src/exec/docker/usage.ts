@@ -15,7 +15,7 @@ export function isInContainer(pid: number, containerId: string): boolean {
   }
 }
 
-/** Resident bytes; undefined if it has exited or runs on another host. */
+/** Resident bytes; undefined if the container has exited or runs on another host. */
 export function containerMemoryBytes(pid: number | undefined): number | undefined {
   const one = read(pid, 'memory', 'memory.stat', /^total_rss (\d+)$/m)
   return one ?? read(pid, '', 'memory.stat', /^anon (\d+)$/m)
@@ -44,8 +44,8 @@ export function containerPids(pid: number): number[] {
 }
 
 /**
- * The result reads how often the process limit has refused a fork or a thread. It works for a
- * moment after the container's exit too, and then returns undefined.
+ * Returns a function that reads how often the process limit has refused a fork or a thread. The
+ * function works for a moment after the container's exit too, and then returns undefined.
  */
 export function refusedForksCounter(pid: number | undefined): () => number | undefined {
   const dir = cgroupOf(pid, 'pids') ?? cgroupOf(pid, '')
@@ -55,7 +55,7 @@ export function refusedForksCounter(pid: number | undefined): () => number | und
   }
 }
 
-/** CPU time in ms of all processes that ran in it. */
+/** CPU time in ms of all processes that ran in the container. */
 export function containerCpuMs(pid: number | undefined): number | undefined {
   const nanoseconds = read(pid, 'cpuacct', 'cpuacct.usage', /^(\d+)$/m)
   if (nanoseconds !== undefined) return nanoseconds / 1e6
@@ -63,7 +63,7 @@ export function containerCpuMs(pid: number | undefined): number | undefined {
   return microseconds === undefined ? undefined : microseconds / 1e3
 }
 
-/** `controller` of version 1, or `''` for the one hierarchy of version 2. */
+/** `controller` names a controller of cgroup v1, or is `''` for the one hierarchy of cgroup v2. */
 function read(
   pid: number | undefined,
   controller: string,
@@ -87,7 +87,7 @@ export function cgroupOf(pid: number | undefined, controller: string): string | 
     .map(line => /^\d+:([^:]*):(.*)$/.exec(line))
     .find(match => match?.[1]?.split(',').includes(controller))
   const path = own?.[2]
-  // Version 1 shows an exiting process in the root group, which has the figures of the machine.
+  // cgroup v1 shows an exiting process in the root group, which has the figures of the machine.
   if (path === undefined || !anyContainerId.test(path)) return undefined
   return `${root}/${controller}${path}`
 }

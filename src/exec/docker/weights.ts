@@ -15,7 +15,7 @@ export interface Weighted {
 
 interface Member {
   shares: number
-  /** Undefined while it is being created. */
+  /** Undefined while the container is being created. */
   container?: Weighted
 }
 
@@ -30,7 +30,10 @@ export interface Weight {
 const appShares = 1024
 const sharesMin = 2
 const rebalanceMs = 2000
-/** An update runs a program in the daemon, so small differences stay, and a round is short. */
+/**
+ * An update makes the daemon run a program, so small differences are tolerated, and each round
+ * makes only a few updates.
+ */
 const tolerance = 1.25
 const updatesMax = 8
 

@@ -33,7 +33,7 @@ export async function runCredentialHelper(
   })
   const [output, code] = await Promise.all([new Response(child.stdout).text(), child.exited])
   if (code === 0) return helperCredential(output)
-  // This is how the protocol reports that there is no credential for the host.
+  // The helper protocol reports with this text that there is no credential for the host.
   if (/credentials not found/i.test(output)) return undefined
   onFailure(
     child.signalCode === null ? `exited with code ${code}` : `killed by ${child.signalCode}`,

@@ -65,7 +65,9 @@ export class RegistryAuth {
     return this.#options.credentials(appId).find(one => one.host === host)
   }
 
-  /** Read for each pull, as Docker does: `docker login` changes it at any time. */
+  /**
+   * Reads the file for each pull, as Docker does, because `docker login` may change it at any time.
+   */
   async #fromFile(host: string): Promise<Credential | undefined> {
     const { authFile } = this.#options.config
     let text: string

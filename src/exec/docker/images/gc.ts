@@ -31,7 +31,7 @@ export interface ImageGcOptions {
   readonly inUse: () => Iterable<string>
 }
 
-/** False if fnd cannot see that disk. */
+/** Whether the disk with the daemon's images is nearly full. False if fnd cannot see that disk. */
 export async function isDaemonDiskLow(engine: Engine, { host }: DockerConfig): Promise<boolean> {
   if (host?.kind !== 'unix') return false
   try {

@@ -56,7 +56,7 @@ export interface ImagesOptions {
   readonly dataDir: string
   readonly log: Logger
   readonly clock: Clock
-  /** Throws `FndError` when they cannot be read. */
+  /** Throws `FndError` when the app's credentials cannot be read. */
   readonly credentials: (appId: string) => AppCredentials
   /** An image is kept this long after its last use, since a container may be about to start. */
   readonly removalGraceMs?: number
@@ -161,12 +161,12 @@ export class Images {
     if (clientDigest !== undefined && (await this.#isUnpushed(spec, clientDigest)))
       throw new FndError('image-not-pushed', { detail: spec.image })
     const local = isPullGiven ? undefined : await this.#find({ name, pin })
-    // It came from `docker build` or `docker load`, so there is nothing to pull.
+    // An image from `docker build` or `docker load` has nothing to pull.
     const isLocal = local !== undefined && (await this.#isBuiltLocally(spec, local))
     const pull = isPullGiven ? spec.pull : isLocal ? 'missing' : 'always'
     try {
       const info = await this.ensure({ ...spec, pull })
-      // With `never`, other nodes do not pull it even if a registry has it.
+      // With `never`, other nodes do not pull the image even if a registry has it.
       const isUnpulled = isLocal || info.digest === undefined || pull === 'never'
       return { ...info, pin: info.digest ?? info.id, isLocal: isUnpulled }
     } catch (cause) {
@@ -347,7 +347,7 @@ export class Images {
   #isAllowed(id: string, grant: string | undefined): boolean {
     if (!this.#records.isAllowed(id, grant)) return false
     if (this.#records.all.has(id)) return true
-    // A pull with another app's credentials may have just added it, and not be recorded yet.
+    // A pull with another app's credentials may have just added the image, and not be recorded yet.
     const mayHaveAdded = ([pull, { idsBefore }]: [PendingPull, PullState]) =>
       pull.grant !== null && pull.grant !== grant && !idsBefore.has(id)
     return ![...this.#pullStates].some(mayHaveAdded)

@@ -7,7 +7,7 @@ import { layersSetting, ownImageDomain } from '../../../model/images/stored-imag
 import { exposedPortsOf } from '../../../model/tunnel-ports.ts'
 import { DockerError, type Engine } from '../engine.ts'
 
-/** Its numbers are 0 where the image leaves them to the default. */
+/** An image's `HEALTHCHECK`. A number is 0 where the image leaves it to the default. */
 export interface ImageHealthCheck {
   readonly command: readonly string[]
   readonly healthIntervalS: number
@@ -26,12 +26,12 @@ export interface FoundImage {
   readonly user: string
   readonly volumes: readonly string[]
   readonly workingDir: string
-  /** The TCP ports of its `EXPOSE`, in ascending order. */
+  /** The TCP ports of the image's `EXPOSE`, in ascending order. */
   readonly ports: readonly number[]
   readonly stopSignal: string
   readonly healthCheck?: ImageHealthCheck | undefined
   readonly bytes: number
-  /** It was loaded from the cluster's files. */
+  /** Whether the image was loaded from the cluster's files. */
   readonly isStored: boolean
   readonly labels: Readonly<Record<string, string>>
   /** The image's full names in the daemon, by tag and by digest. */
@@ -101,10 +101,10 @@ async function inspect(engine: Engine, name: string) {
   const short = name.replace(/^docker\.io\/(library\/)?/, '')
   const found = await inspectExactly(engine, name)
   if (found !== undefined || short === name || !(await isPodman(engine))) return found
-  // podman would read this as a digest, and fail on a shortened one.
+  // podman would read such a name as a digest, and fail on a shortened one.
   if (short.startsWith('sha256:')) return undefined
   const similar = await inspectExactly(engine, short)
-  // It also matches the end of a name that fnd gave to some app's build.
+  // podman also matches the end of a name that fnd gave to some app's build.
   const isMeant = (one: string) =>
     one.endsWith(`/${short}`) && !one.startsWith(`${ownImageDomain}/`)
   return [...(similar?.RepoTags ?? []), ...(similar?.RepoDigests ?? [])].some(isMeant)

@@ -13,11 +13,11 @@ import { tryParseJson } from '../../../base/parse/json-text.ts'
 import { isSystemError } from '../../../linux/errors.ts'
 
 export interface ImageRecord {
-  /** Full names by which fnd pulled it. */
+  /** Full names by which fnd pulled the image. */
   readonly names: readonly string[]
-  /** Anyone may use it: it came without credentials, or with those of the operator. */
+  /** Any app may use the image: it was pulled without credentials, or with the operator's. */
   readonly isOpen: boolean
-  /** Fingerprints of the credentials that could pull it. */
+  /** Fingerprints of the credentials that could pull the image. */
   readonly grants: readonly string[]
   readonly bytes: number
   readonly usedMs: number
@@ -127,7 +127,9 @@ export class ImageRecords {
     this.#timer.unref()
   }
 
-  /** False where the disk is full, for example: that loses nothing but the times of last uses. */
+  /**
+   * Returns false after a system error, such as a full disk. Only the times of last use are lost.
+   */
   #saveUses(): boolean {
     try {
       this.#save()
@@ -138,7 +140,7 @@ export class ImageRecords {
     }
   }
 
-  /** The image is gone from the daemon. */
+  /** Deletes the record of an image that is gone from the daemon. */
   forget(id: string): void {
     if (this.#images.delete(id)) this.#save()
   }

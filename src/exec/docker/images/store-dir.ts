@@ -7,7 +7,7 @@ const systemSocket = '/run/containerd/containerd.sock'
 
 /**
  * The machine's own containerd has a directory that Docker's `data-root` does not move, and that no
- * API reports. One that Docker has started itself stays below `data-root`.
+ * API reports. A containerd that Docker has started itself stays below `data-root`.
  */
 export function imageDirOf(
   facts: Pick<EngineFacts, 'rootDir' | 'isRootless' | 'hasContainerdStore' | 'containerdSocket'>,

@@ -14,7 +14,10 @@ export interface CompletionDeps {
   readonly listening: ListeningServices
 }
 
-/** Resolves after the container's exit, and after the call of `onCompleted` if that is due. */
+/**
+ * Resolves after the container's exit, and after the call of `onCompleted` if the container has
+ * completed.
+ */
 export async function watchForCompletion(
   { engine, listening }: CompletionDeps,
   spec: StartSpec,

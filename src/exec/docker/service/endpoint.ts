@@ -9,18 +9,18 @@ import { containerPids } from '../usage.ts'
 export interface ContainerPorts {
   /** Undefined if the container exited before fnd learnt its address. */
   readonly hostname: string | undefined
-  /** 0 if fnd cannot see its processes. */
+  /** 0 if fnd cannot see the container's processes. */
   readonly pid: number
-  /** Its `$PORT`. */
+  /** The value of `$PORT`. */
   readonly port: number
-  /** Whether `--port` rules out all others. */
+  /** Whether `--port` rules out all other ports. */
   readonly isPortGiven: boolean
   readonly exposed: readonly number[]
 }
 
 const pollMs = 25
 const connectTimeoutMs = 1000
-/** Each poll connects to them, and an image may expose a whole range. */
+/** Each poll connects to every candidate port, and an image may expose a whole range. */
 const otherPortsMax = 16
 
 export class ContainerEndpoint implements Endpoint {
@@ -33,7 +33,9 @@ export class ContainerEndpoint implements Endpoint {
     this.#ports = ports
   }
 
-  /** A repeated call means that the last port did not respond, so the open ones take turns. */
+  /**
+   * A repeated call means that the last port did not respond, so calls rotate through open ports.
+   */
   async find(): Promise<TcpAddress | undefined> {
     const candidates = this.#candidates()
     const accepts = await Promise.all(candidates.map(port => this.#accepts(port)))
@@ -94,7 +96,7 @@ export class ContainerEndpoint implements Endpoint {
   #candidates(): number[] {
     const { pid, port, isPortGiven, exposed } = this.#ports
     if (isPortGiven) return [port]
-    // Beside an `EXPOSE`, any other port is private, such as that of a debugger.
+    // If the image has an `EXPOSE`, any other port is private, such as that of a debugger.
     const others = exposed.length > 0 ? exposed : listeners(pid).map(one => one.port)
     return [...new Set([port, ...others.slice(0, otherPortsMax)])]
   }

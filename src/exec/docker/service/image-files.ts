@@ -19,7 +19,7 @@ export class ImageFiles {
     this.#containerId = containerId
   }
 
-  /** A tar, which the caller must destroy. Undefined if the image lacks the path. */
+  /** Returns a tar stream, which the caller must destroy. Undefined if the image lacks the path. */
   async archiveOf(path: string): Promise<Readable | undefined> {
     try {
       return (await this.#engine.request(docker =>
@@ -37,7 +37,7 @@ export class ImageFiles {
     }
   }
 
-  /** Undefined if the image's tables lack a name. */
+  /** Undefined if the image's /etc/passwd or /etc/group lacks the name. */
   async findIds(user: string): Promise<UserIds | undefined> {
     if (user === '') return { uid: 0, gid: 0 }
     const passwd = await this.#readTable('/etc/passwd')

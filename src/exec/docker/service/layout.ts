@@ -17,7 +17,7 @@ export interface Layout {
   readonly limits: AppliedLimits
 }
 
-/** Entry points generate configuration and state there at every start. */
+/** Entry points generate configuration and state in these directories at every start. */
 const disposable = /^\/(?:etc|run|var\/run|var\/lib\/nginx)\//
 
 /** Undefined if the container has exited already. */

@@ -8,17 +8,20 @@ import type { ServiceSettings } from '../../../model/settings.ts'
 export interface ServiceLimits {
   readonly pids: number
   readonly ulimits: readonly Ulimit[]
-  /** A line for the service's log about each limit that is lower than it asked for. */
+  /** A line for the service's log about each limit that is lower than the service asked for. */
   readonly notes: readonly string[]
 }
 
 export interface LimitFacts {
   readonly config: DockerConfig
-  /** The limit of a service that asks for none. */
+  /** The limit on open files for a service that asks for none. */
   readonly openFiles: number
   /** fnd's own hard limit. The daemon can exceed it on most hosts, but not inside a container. */
   readonly hostMaxOf: (name: UlimitName) => number
-  /** The daemon has refused the limits that only the operator's maxima had capped. */
+  /**
+   * Set after the daemon has refused limits that only the operator's maxima had capped. `hostMaxOf`
+   * then caps them too.
+   */
   readonly isCappedByHost: boolean
 }
 

@@ -21,10 +21,13 @@ export function declaresNoPort({ service = {} }: FnSpec): boolean {
 }
 
 export class ListeningServices {
-  /** A file for each function, because a container may exit while fnd is not running. */
+  /**
+   * Has a file for each function that has listened, because a container may exit while fnd is not
+   * running.
+   */
   readonly #dir: string
   readonly #onNotice: (detail: string) => void
-  /** By function id: whether it has such a file. */
+  /** By function id: whether the function has a file in `#dir`. */
   readonly #known = new Map<string, boolean>()
   /** The running containers that have listened, with the keys of their specs. */
   readonly #servers = new Map<ContainerCommand, string>()
@@ -39,7 +42,10 @@ export class ListeningServices {
     return declaresNoPort(spec) && !this.#servers.values().some(key => key === spec.key)
   }
 
-  /** Any version on this node counts, because a server may exit with 0 after a bad change. */
+  /**
+   * Whether any version of the function has listened on this node. Earlier versions count, because
+   * a server may exit with 0 after a bad change.
+   */
   hasListened(fnId: string): boolean {
     const known = this.#known.get(fnId) ?? existsSync(join(this.#dir, fnId))
     this.#known.set(fnId, known)

@@ -72,7 +72,7 @@ export function exactCommandOf(
   return { Entrypoint: [...program, ...(trimmed === '' ? own : wordsOf(trimmed, stopSignal))] }
 }
 
-/** Like `docker exec`, it bypasses the entry point. A single word with a space is for a shell. */
+/** Bypasses the entry point, like `docker exec`. A single word with a space runs in a shell. */
 export function oneOffCommandOf(
   words: readonly string[] | undefined,
   line: string,
@@ -112,14 +112,14 @@ export function literalWordsOf(line: string): string[] | undefined {
   return line.match(word)?.map(one => one.replace(/'([^']*)'|"([^"]*)"/g, '$1$2'))
 }
 
-/** This was the whole rule in 0.6.0, whose containers are recognized by its result. */
+/** Splits a line as fnd 0.6.0 did. Its containers are recognized for adoption by the result. */
 export function releasedWordsOf(line: string, stopSignal: string): string[] {
   const hasAssignment = /^\w+=/.test(line)
   const hasExec = line.startsWith('exec ')
   if (/^[\w ./:=@%+,-]+$/.test(line) && !hasAssignment && !hasExec) return line.split(/ +/)
   if (hasExec) return ['/bin/sh', '-c', line]
   if (/[;&|\n]|^\(/.test(line)) return ['/bin/sh', '-c', withSignalPassedOn(line, stopSignal)]
-  // A shell that stayed would not pass the stop signal on.
+  // `exec` replaces the shell, which would not pass the stop signal on.
   return ['/bin/sh', '-c', `exec ${hasAssignment ? 'env ' : ''}${line}`]
 }
 
@@ -133,7 +133,10 @@ function withSignalPassedOn(line: string, stopSignal: string): string {
   return `${passOn}; (trap 'wait; exit' ${name}; ${line}\n) & wait $!`
 }
 
-/** Process 1 ignores signals that it does not handle. An image's own init must have that place. */
+/**
+ * Process 1 ignores signals that it does not handle, so a container gets an init. An image's own
+ * init is the exception, because that must be process 1.
+ */
 export function needsInit(
   command: ServicePlan['command'],
   { entrypoint, cmd }: ImageProgram,
@@ -142,7 +145,7 @@ export function needsInit(
   return !/^(?:init|tini(?:-static)?|dumb-init|s6-svscan)$/.test(posix.basename(program))
 }
 
-/** Resolves `USER` in the image's own tables. Undefined if they lack a name. */
+/** Resolves `USER` in the image's /etc/passwd and /etc/group. Undefined if they lack the name. */
 export function userIdsOf(user: string, passwd: string, groups: string): UserIds | undefined {
   const isId = (text: string) => /^\d{1,9}$/.test(text)
   const rowOf = (table: string, key: string) =>

@@ -55,7 +55,7 @@ export class ContainerServices {
   readonly #hasShell = new WeakMap<ImageInfo, boolean>()
   readonly #readiness: ContainerReadiness
   readonly #imageIds = new Map<ServiceProcess, string>()
-  /** Those of instances and workers. */
+  /** The containers of instances and workers. */
   readonly #containers = new Map<ServiceProcess, ServiceContainer>()
 
   constructor(deps: ContainerServicesDeps) {
@@ -131,7 +131,7 @@ export class ContainerServices {
     const { id, oneOff } = options
     const isOneShot = type === 'release' && spec.service?.isOneShot
     const service = await this.#planOf(spec, image, isOneShot ? 'web' : type, options)
-    // These would make a program that can do both wait for Fn's calls.
+    // With these two variables, a program that also supports Fn would wait for Fn's calls.
     const { FN_LISTENER, FN_FORMAT, ...env } = { ...spec.env, ...options.env }
     // Output can arrive before its receiver exists. The container's stream pauses meanwhile.
     const receiver = Promise.withResolvers<OutputReceiver>()
@@ -273,7 +273,10 @@ export class ContainerServices {
     throw refusal('the image runs as root, which FND_FORBID_CONTAINER_ROOT forbids; give it a USER')
   }
 
-  /** On this machine, the address of such a container would lead nowhere, or to another one. */
+  /**
+   * Refuses a service whose container fnd could not reach. On this machine, the address of a remote
+   * or rootless container would lead nowhere, or to another container.
+   */
   async #checkReachable({ network }: StartSpec): Promise<void> {
     const { host } = this.#deps.config
     if (network === 'none') throw refusal('a web service needs --network host')

@@ -12,11 +12,11 @@ import { containerPids } from '../usage.ts'
 export interface ContainerProcess {
   readonly pid: number
   readonly parentPid: number
-  /** Its pid as the container sees it. */
+  /** The pid as the container sees it. */
   readonly innerPid: number
-  /** For a script, this is its interpreter. */
+  /** The name of the executable; for a script, that of its interpreter. */
   readonly program: string
-  /** The mask of the signals for which it has a handler. */
+  /** The mask of the signals for which the process has a handler. */
   readonly caught: bigint
 }
 
@@ -60,7 +60,7 @@ function dropsSignal({ program, caught }: ContainerProcess, signal: string): boo
   return (caught & (1n << BigInt(telling - 1))) === 0n
 }
 
-/** Undefined if it has exited. */
+/** Undefined if the process has exited. */
 function readProcess(pid: number): ContainerProcess | undefined {
   try {
     const status = readFileSync(`/proc/${pid}/status`, 'utf8')

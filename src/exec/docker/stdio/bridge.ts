@@ -60,7 +60,7 @@ export class Bridge implements Exchanger {
     for (const call of this.#calls) call.abort('closed')
   }
 
-  /** The container is gone: its output is not read any more. */
+  /** Call this when the container is gone. Aborts its calls, and stops reading its output. */
   async dispose(): Promise<void> {
     this.#isGone = true
     for (const call of this.#calls) call.abort('closed')

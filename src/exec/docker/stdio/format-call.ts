@@ -64,7 +64,7 @@ export function readCall(head: string, fnId: string): FormatCall {
   }
 }
 
-/** `URL` would escape the quotes in it. */
+/** Returns the query as the caller sent it, because `URL` would escape its quotes. */
 export function sentQueryOf(url: string): string {
   return /\?[^#]*/.exec(url)?.[0] ?? ''
 }

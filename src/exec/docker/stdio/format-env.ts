@@ -83,7 +83,7 @@ function ironCallEnv(call: FormatCall): Env {
 function toUpperCaseNames(env: Readonly<Env>): Env {
   const named: Env = {}
   for (const [name, value] of Object.entries(env)) named[envName(name)] = value
-  // A config name that turns into a reserved one does not win over it.
+  // A config name that becomes a reserved one in upper case does not override it.
   for (const name of reservedNames) {
     const value = env[name]
     if (value !== undefined) named[name] = value

@@ -258,7 +258,7 @@ export class PersistentSession {
 interface Input {
   readonly first: Uint8Array
   readonly length: number | undefined
-  /** Whether `first` is all of it. */
+  /** Whether `first` is the whole body. */
   readonly isWhole: boolean
 }
 

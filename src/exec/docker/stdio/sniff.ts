@@ -46,7 +46,7 @@ const binaryPattern = /[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f]/
 /** `body` may be only the first chunk. '' for an empty body. */
 export function sniffContentType(body: Uint8Array, dialect: Dialect): string {
   if (body.length === 0) return ''
-  // This is Fn's whole test for JSON. To Go, and so to IronFunctions, JSON is text.
+  // Fn recognizes JSON by its first byte alone. To Go, and so to IronFunctions, JSON is text.
   if (dialect === 'fn' && body[0] === 0x7b) return 'application/json; charset=utf-8'
   const length = Math.min(body.length, sniffedBytesMax)
   const text = Buffer.from(body.buffer, body.byteOffset, length).toString('latin1')

@@ -29,7 +29,7 @@ function inodeOf(path: string): string | undefined {
 
 /** No container outlives a boot, so the marks need not either. */
 export function marksOf(dataDir: string): string {
-  // What cannot be read must match nothing.
+  // A random value replaces an id that cannot be read, so that the mark matches nothing.
   const bootId = readBootId() ?? randomUUID()
   const markOf = (dir: string, name: string) => {
     const text = `${bootId} ${inodeOf(dir) ?? randomUUID()} ${name}`

@@ -29,8 +29,8 @@ export async function readKeptOutput(
 }
 
 /**
- * Those of `kept` that came before the live output, which begins with `firstPiece`. The daemon
- * began to send that at some moment after `attachingMs`.
+ * Returns the lines of `kept` that came before the live output, which begins with `firstPiece`. The
+ * daemon began to send that at some moment after `attachingMs`.
  */
 export function linesBeforeLive(
   kept: readonly KeptLine[],

@@ -16,11 +16,11 @@ const isServiceLabel = is.object({
   routeId: is.text,
   /** `web`, or the name of a worker. */
   process: is.text,
-  /** The `lastingKey` of its spec. */
+  /** The `lastingKey` of the container's spec. */
   version: is.text,
-  /** A hash of the options that it was created with. */
+  /** A hash of the options that the container was created with. */
   options: is.text,
-  /** The name of its volume. */
+  /** The name of the container's volume. */
   volume: is.optional(is.text),
 })
 export type ServiceLabel = is.Infer<typeof isServiceLabel>

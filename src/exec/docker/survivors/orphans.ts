@@ -14,7 +14,7 @@ import { inspectIfPresent, mountsVolume, stopSettingsOf } from './survivor.ts'
 
 export interface OrphanSearch {
   readonly engine: Engine
-  /** The caller holds its lock, so no other fnd can work at that path. */
+  /** The caller holds the lock of this directory, so no other fnd can be using the path. */
   readonly dataDir: string
   /** The containers of the node that is running are not orphans. */
   readonly nodeId?: string
@@ -22,8 +22,8 @@ export interface OrphanSearch {
 }
 
 /**
- * Resolves when none runs. Rejects with `container-refused` if one is known to remain, and with
- * another `FndError` or a `DockerError` if the daemon fails.
+ * Resolves when no orphan runs. Rejects with `container-refused` if one is known to remain, and
+ * with another `FndError` or a `DockerError` if the daemon fails.
  */
 export async function stopOrphans(search: OrphanSearch): Promise<void> {
   const { engine } = search
@@ -34,7 +34,7 @@ export async function stopOrphans(search: OrphanSearch): Promise<void> {
   for (const [nodeId, containers] of Map.groupBy(listed, ({ Labels }) => Labels[nodeLabel])) {
     if (nodeId === search.nodeId || !(await haveRunHere(search, containers))) continue
     const isOfApp = ({ Labels }: ContainerInfo) => fnLabel in Labels
-    // The others hold the networks of these.
+    // The other containers hold the networks of the apps' containers, so they are stopped last.
     await Promise.all(containers.filter(isOfApp).map(({ Id }) => stop(search, Id)))
     await Promise.all(containers.filter(one => !isOfApp(one)).map(({ Id }) => stop(search, Id)))
   }
@@ -73,7 +73,7 @@ async function stop({ engine, onNotice }: OrphanSearch, id: string): Promise<voi
   const name = `the container ${id.slice(0, 12)}, which an earlier run of fnd has left`
   onNotice(`stopping ${name}`)
   await container.attachToRunning(info.State.Paused).catch(cause => {
-    // Its exit then goes unnoticed, and the stop takes its whole timeout.
+    // Without an attached stream the exit goes unnoticed, and the stop takes its whole timeout.
     if (!isOperational(cause)) throw cause
   })
   await container.stop(timeoutMs)

@@ -13,7 +13,7 @@ import { type KeptLine, linesBeforeLive, readKeptOutput } from './kept-output.ts
 import type { ServiceLabel } from './label.ts'
 
 /**
- * Opens the log of an instance, and stores those of `kept` that the function's log lacks.
+ * Opens the log of an instance, and stores the lines of `kept` that the function's log lacks.
  * Disposing of the result closes it. Never rejects.
  */
 export type ResumeLog = (
@@ -26,7 +26,7 @@ export interface SurvivorDeps {
   readonly engine: Engine
   readonly output: OutputSink
   readonly resumeLog: ResumeLog
-  /** The present setting of a function; undefined if it has been deleted. */
+  /** The current stop timeout of a function; undefined if the function has been deleted. */
   readonly stopTimeoutMsOf: (fnId: string) => number | undefined
 }
 
@@ -44,7 +44,7 @@ const liveDelayMsMax = 1000
 
 export class Survivor {
   readonly container: Container
-  /** The id under which it was created. */
+  /** The instance id under which the container was created. */
   readonly instanceId: string
   readonly label: ServiceLabel | undefined
   readonly network: Network
@@ -86,7 +86,7 @@ export class Survivor {
         hasTerminal: info.Config.Tty,
       },
       createdMs: Date.parse(info.Created),
-      // Its label does not say whether it holds state.
+      // The label does not say whether the container holds state.
       alwaysStopsGracefully: true,
     })
     this.container.markServing()
@@ -103,7 +103,10 @@ export class Survivor {
     void this.container.requestIfRunning(handle => handle.rename({ name }))
   }
 
-  /** Resumes it if it is frozen, and logs its output. Rejects with `FndError` or `DockerError`. */
+  /**
+   * Resumes the container if it is frozen, and logs its output. Rejects with `FndError` or
+   * `DockerError`.
+   */
   async attach(): Promise<void> {
     const { engine, resumeLog } = this.#deps
     const { info, instanceId, label } = this.#found
@@ -122,12 +125,12 @@ export class Survivor {
     }
   }
 
-  /** Its further output belongs to the instance that adopts it. */
+  /** Sends the container's further output to the instance that adopts it. */
   redirectOutput(output: OutputSink): void {
     this.#output = output
   }
 
-  /** Gives it its stop signal and its timeout. Resolves when it is gone. */
+  /** Stops the container with its stop signal and timeout. Resolves when it is gone. */
   stop(): Promise<void> {
     const { info } = this.#found
     const timeoutMs =

@@ -44,7 +44,7 @@ export class Survivors {
     this.#deps = deps
   }
 
-  /** Resolves when they have been listed. Without a daemon, that is never. */
+  /** Resolves when the containers have been listed. Without a daemon, that is never. */
   get found(): Promise<void> {
     return this.#found.promise
   }
@@ -65,7 +65,7 @@ export class Survivors {
     )
   }
 
-  /** Lists them, unless that has been done. Rejects with `FndError` or `DockerError`. */
+  /** Lists the containers, unless that has been done. Rejects with `FndError` or `DockerError`. */
   find(): Promise<void> {
     this.#finding ??= this.#find().then(this.#found.resolve, cause => {
       this.#finding = undefined
@@ -105,14 +105,17 @@ export class Survivors {
     return undefined
   }
 
-  /** Whether an instance of the spec has completed without fnd. Each one is reported once. */
+  /**
+   * Whether an instance of the spec has completed before fnd could adopt it. Each one is reported
+   * once.
+   */
   async takeCompleted({ lastingKey }: FnSpec): Promise<boolean> {
     await this.find()
     const at = this.#successes.findIndex(({ version }) => version === lastingKey)
     return at >= 0 && (await this.#successes.splice(at, 1)[0]?.isUnasked) === true
   }
 
-  /** Returns those of these versions that mount the volume, and stops its other writers. */
+  /** Returns the volume's containers that run one of `versions`, and stops its other writers. */
   async keepOnVolume(name: string, versions: readonly string[]): Promise<Survivor[]> {
     await this.find()
     const writers = this.list().filter(
@@ -149,7 +152,7 @@ export class Survivors {
     instanceId: string,
   ): Promise<void> {
     const { engine, resumeLog } = this.#deps
-    // Its last lines may say why it has ended.
+    // The container's last lines may say why it has exited.
     const kept = await readKeptOutput(engine, Id, Config.Tty)
     void resumeLog(label, instanceId, kept).then(log => log[Symbol.dispose]())
     if (State.ExitCode === 0) this.#recordSuccess(Id, label, Date.parse(State.FinishedAt))
@@ -180,7 +183,7 @@ export class Survivors {
     const survivor = new Survivor(this.#deps, { info, instanceId, label, network })
     this.#all.set(id, survivor)
     const { container } = survivor
-    // One that still runs stays on the list, where the sweep of stray containers spares it.
+    // An abandoned container still runs, so it stays on the list, which the sweep of strays spares.
     void container.removed.then(
       () => !container.isAbandoned && this.#all.delete(id) && network.release(),
     )
