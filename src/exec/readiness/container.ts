@@ -1,4 +1,4 @@
-/** Starts the instance in a container, with the signs of readiness that only a container gives. */
+/** Waits until a service's container is ready, using the signs that only a container gives. */
 
 import type { Engine } from '../docker/engine.ts'
 import type { Instance } from '../driver.ts'
@@ -15,7 +15,7 @@ interface Predecessor {
   readonly command: string
   isApp: boolean
   ports: readonly number[]
-  /** Updates `isApp` and `ports`. Undefined once it stops. */
+  /** Updates `isApp` and `ports`. Undefined once the instance stops. */
   refresh: (() => Promise<void>) | undefined
 }
 
@@ -64,7 +64,9 @@ export class ContainerReadiness {
       { ...options, hasHealthCommand },
       {
         wait,
-        // Only as many failures as it would have survived without the restart of fnd may stop it.
+        // A container that was adopted long after its start skips the start's health check. It is
+        // then stopped only after as many failures as it would have been without the restart of
+        // fnd.
         health: hasHealthCommand && hasStartedLongAgo(start, wait) ? undefined : health,
         hasSpokenHttp: former ? former.isApp : undefined,
         settle: () => settle(start, wait, former, hasHealthCommand),
@@ -77,7 +79,7 @@ export class ContainerReadiness {
   async #remember(start: Start, { tcp, isApp }: Instance): Promise<void> {
     const { fnId } = start.spec
     const update = async (): Promise<void> => {
-      // A port that is in `tcp` too can have got its visitors after the start.
+      // A port that is also a private port may have been opened to visitors after the start.
       own.isApp ||= tcp?.speaksHttp === true
       const ports = await openPortsOf(start, own.ports)
       if (ports.length > 0) own.ports = ports
@@ -92,7 +94,7 @@ export class ContainerReadiness {
         await update()
       },
     }
-    // With a volume, it is gone before its successor starts.
+    // With a volume, the instance is gone before its successor starts, so it is read as it stops.
     tcp?.stopping.addEventListener('abort', () => {
       void update()
       own.refresh = undefined
@@ -105,13 +107,16 @@ export class ContainerReadiness {
   }
 }
 
-/** It has outlived fnd, and its clients are waiting. */
+/**
+ * Whether the container was adopted, and is older than the time that this start has left. Its
+ * clients are waiting, so it is not checked like a new one.
+ */
 function hasStartedLongAgo({ process }: Start, wait: StartWait): boolean {
   const { isAdopted, createdMs } = process.sandboxed.container
   return isAdopted && Date.now() - createdMs > wait.leftMs
 }
 
-/** Returns the ports on which it listens. */
+/** Waits until the container has settled, and returns the ports on which it listens. */
 async function settle(
   start: Start,
   wait: StartWait,

@@ -55,7 +55,7 @@ export interface Admission {
   readonly admitsVisitors: boolean
   /** See `TcpPorts.speaksHttp`. */
   readonly speaksHttp: boolean | undefined
-  /** The port has been silent. It is probed again from time to time, and before a successor. */
+  /** The port has been silent, so it is probed again from time to time, and before a successor. */
   readonly needsProbe: boolean
 }
 

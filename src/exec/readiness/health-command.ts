@@ -67,7 +67,7 @@ export async function runHealthCommand(run: Run): Promise<HealthResult> {
   return result.kind === 'passed' || isUndisturbed() ? result : frozen
 }
 
-/** Resolves when its process exists. The daemon responds to the start before that. */
+/** Resolves when the command's process exists. The daemon responds to the start before that. */
 async function spawn({ engine, container, command, timeoutMs, signal }: Run) {
   const options = { Cmd: [...command], AttachStdout: true, AttachStderr: true }
   const { id } = await engine.request(docker => docker.getContainer(container.id).exec(options))
@@ -88,7 +88,7 @@ async function execute(run: Run): Promise<HealthResult> {
     if (!Running && ExitCode !== null)
       return { kind: ExitCode === 0 ? 'passed' : 'failed', reason: `exit code ${ExitCode}`, output }
     if (askedMs < deadlineMs) continue
-    // The daemon has no request for this. Without root, the command stays until the container ends.
+    // The daemon cannot kill an exec. Without root, the command stays until the container exits.
     if (Pid > 0) signalFromHost({ id: container.id, pid: Pid }, 'SIGKILL')
     if (!Pid || performance.now() - askedMs > slowDaemonMs)
       return unknown('the Docker daemon was too slow')

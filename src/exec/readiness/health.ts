@@ -8,13 +8,15 @@ import type { StartProgress } from './progress.ts'
 import type { StartWait } from './start-wait.ts'
 
 export interface HealthCheck {
-  /** What messages call it. */
+  /** The name of the check in messages. */
   readonly name: string
   readonly command: readonly string[]
   readonly intervalMs: number
   readonly timeoutMs: number
   readonly retries: number
-  /** It may be meant for another program, so it counts only if it passes during the start. */
+  /**
+   * The check may be meant for another program, so it counts only if it passes during the start.
+   */
   readonly isOptional: boolean
 }
 
@@ -82,7 +84,7 @@ export class Health {
     progress?.waitFor({ what: `the first result of ${name}` })
     for (;;) {
       const runMs = performance.now()
-      // This is asked before the run, because a script may install the program and end during it.
+      // Checked before the run, because a script may install the program and exit during the run.
       const isInstalled = !this.#deps.mayStillInstall()
       const result = await run(command, Math.min(timeoutMs, wait.leftMs + lastRunMs), wait.signal)
       if (result.kind === 'passed') return result
@@ -106,7 +108,7 @@ export class Health {
     })
   }
 
-  /** The result stops by itself when it has become unhealthy, and gets `graceMs` for that. */
+  /** Wraps the instance, so that it is stopped with `graceMs` once it has become unhealthy. */
   watch(instance: Instance, graceMs: number): Instance {
     if (this.#isDropped) return instance
     const ended = new AbortController()
@@ -147,7 +149,9 @@ export class Health {
     return undefined
   }
 
-  /** It may hold secrets, so it goes where the service's output goes, and not into a reason. */
+  /**
+   * The check's output may hold secrets, so it goes to the service's log, and not into a reason.
+   */
   #noteOutput(output: string): void {
     if (output !== '') this.#wait.process.note(`${this.#check.name} printed: ${output}`)
   }

@@ -28,7 +28,7 @@ import { Web, type WebOptions } from './web.ts'
 export interface StartChecks {
   readonly wait: StartWait
   readonly health?: Health | undefined
-  /** Whether the instance before it served visitors; undefined if that is unknown. */
+  /** Whether the previous instance served visitors; undefined if that is unknown. */
   readonly hasSpokenHttp?: boolean | undefined
   /** Waits for a service that declares no port, and returns those on which it listens. */
   readonly settle?: () => Promise<readonly number[]>
@@ -42,7 +42,7 @@ const postgresPort = 5432
 const httpWaitMs = { usual: 1000, withTrigger: 15_000 }
 const protocolPollMs = 500
 const protocolWaitMsMin = 3000
-/** A start waits this long for a silent port, unless the instance before it spoke HTTP. */
+/** A start waits this long for a silent port, unless the previous instance spoke HTTP. */
 const silenceMsMax = 60_000
 const probePauseMsMax = 300_000
 /** A port that closes so many connections in a row without a response does not speak HTTP. */
@@ -78,7 +78,7 @@ class ServiceStart {
   #found: Findings = { passedWaits: 0 }
   /** Undefined until the steps of the start have ended. */
   #wasSharedAtStart: boolean | undefined
-  /** By the result of `sharesPort`. Each call asks for the admission, so it is cached. */
+  /** Cached by the result of `sharesPort`, because every call asks for the admission. */
   readonly #admissions = new Map<boolean | undefined, Admission>()
 
   constructor(process: ServiceProcess, spec: StartSpec, options: WebOptions, checks: StartChecks) {
@@ -255,7 +255,7 @@ class ServiceStart {
     return listens
   }
 
-  /** Undefined if PostgreSQL listens there. */
+  /** Undefined if PostgreSQL listens on `$PORT`. */
   #httpAddress(): TcpAddress | undefined {
     const { endpoint, port } = this.#options
     return this.#postgresPorts.has(port) ? undefined : endpoint.addressOf(port)
@@ -295,7 +295,7 @@ class ServiceStart {
     if (address === undefined) return 'other'
     this.#spec.progress?.waitFor({ what: `an HTTP response on port ${this.#options.port}` })
     const { wait, hasSpokenHttp } = this.#checks
-    // A site must not turn private because its proxy is still waiting for the app behind it.
+    // A site must not become private because its proxy is still waiting for the app behind it.
     const limit = this.#spec.hasTrigger ? Infinity : closesMax
     const waitMs = Math.min(wait.leftMs, hasSpokenHttp ? Infinity : silenceMsMax)
     const timeout = AbortSignal.timeout(Math.max(protocolWaitMsMin, Math.ceil(waitMs)))

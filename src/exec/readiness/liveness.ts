@@ -40,9 +40,9 @@ export const alive: Liveness = { failures: 0 }
 
 /**
  * A check without a response does not count if a call may have occupied the server. Calls that
- * began during the silence cannot be its cause. Otherwise, steady visitors would keep a server
- * that hangs from ever being replaced. Nor is a stream the cause if the server has responded
- * beside it.
+ * began during the silence cannot be its cause. Otherwise, steady visitors would keep a server that
+ * hangs from ever being replaced. Nor is a stream the cause if the server has responded while the
+ * stream was open.
  */
 export function livenessAfter(before: Liveness, check: Check): Liveness {
   const { outcome, startedMs, endedMs, oldestCallMs, sinceResponseMs = Infinity } = check

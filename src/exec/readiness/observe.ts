@@ -20,7 +20,7 @@ export interface Start {
 
 const watchEveryMs = 1000
 const busyShare = 0.05
-/** From here on, the kernel may have chosen the port, which then differs at each start. */
+/** From this number on, the kernel may have chosen the port, which then differs at each start. */
 const ephemeralFrom = 32_768
 const probedPortsMax = 16
 

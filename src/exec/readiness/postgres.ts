@@ -10,7 +10,7 @@ const protocol3 = 0x3_0000
 const notYet = '\0C57P03\0'
 const responseMsMax = 2000
 
-/** The main processes of PostgreSQL among these. */
+/** Returns the main processes of PostgreSQL among `pids`. */
 export function findPostmasters(pids: readonly number[]): number[] {
   const isPostgres = (one: number) => /^post(?:gres|master)$/.test(processName(one))
   const all = pids.filter(isPostgres)

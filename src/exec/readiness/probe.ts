@@ -23,7 +23,10 @@ export class Probe {
     return result !== undefined && (this.#healthPath === undefined || result.status < 300)
   }
 
-  /** Undefined if there is no response in time. If all origins are refused, the first one's. */
+  /**
+   * Tries the origins one by one. Undefined if there is no response in time. If the service refuses
+   * all origins, returns the result of the first.
+   */
   async send(target: ListenTarget, timeoutMs: number, signal?: AbortSignal) {
     const deadlineMs = performance.now() + timeoutMs
     let first: ProbeResult | undefined

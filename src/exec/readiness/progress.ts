@@ -1,4 +1,7 @@
-/** Records what one start waits for. The log, the status, the deploy and the order read that. */
+/**
+ * Records what one start waits for. The log, the status, the deploy and the start order of services
+ * read it.
+ */
 import { contain } from '../../base/faults.ts'
 import type { Address } from '../../base/parse/address.ts'
 import { ReasonFilter, type StartStage, startStages } from '../../model/services/waiting-start.ts'
@@ -11,7 +14,9 @@ export interface Condition {
   readonly what: string
   /** Set while a port does not take clients yet. */
   readonly port?: number
-  /** What the health command has printed. That may hold secrets, so it is in no reason. */
+  /**
+   * What the health command has printed. The text may hold secrets, so it is left out of `reason`.
+   */
   readonly output?: string
 }
 
@@ -28,7 +33,7 @@ export class StartProgress {
   condition: Condition = { what: 'its code or image' }
   /** Undefined unless a container runs. */
   ports: OpenPorts | undefined
-  /** Where a port of the process is reached. Undefined until that runs. */
+  /** Where a port of the process is reached. Undefined until the process runs. */
   addressOf: ((port: number) => Address | undefined) | undefined
   stage: StartStage = 'starting'
   hasEnded = false

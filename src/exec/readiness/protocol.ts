@@ -26,8 +26,9 @@ export async function accepts(address: TcpAddress | undefined): Promise<boolean>
 }
 
 /**
- * It sends no `GET`, to which MongoDB responds in HTTP. The second request lacks a host, so a proxy
- * refuses it without waiting for the app behind it, and Redis responds instead of closing.
+ * Probes with `HEAD`, because MongoDB responds to a `GET` in HTTP. The second request lacks a host,
+ * so a proxy refuses it without waiting for the app behind it, and Redis responds instead of
+ * closing.
  */
 export async function findProtocol(
   address: TcpAddress,

@@ -6,24 +6,26 @@ import type { ImageProgram } from '../../model/images/entry-point.ts'
 import type { ServiceSettings } from '../../model/settings.ts'
 
 export interface Expectation {
-  /** The ports on which the instance before it has listened. */
+  /** The ports on which the previous instance has listened. */
   readonly formerPorts: readonly number[]
-  /** It runs the program of an image with an `EXPOSE`, and is not known to be a worker. */
+  /** The service runs the program of an image with an `EXPOSE`, and is not known to be a worker. */
   readonly isLikelyServer: boolean
   readonly hasHealthCommand: boolean
-  /** It is to replace a server with the same command, and nothing else shows that it works. */
+  /**
+   * The instance replaces a server with the same command, and only a port can show that it works.
+   */
   readonly mustListen: boolean
 }
 
 export interface Observation {
-  /** The ports on which it listens, apart from those on its loopback. */
+  /** The ports on which the container listens, apart from those on its loopback. */
   readonly ports: readonly number[]
   readonly ageMs: number
   /** The time since `ports` has changed. */
   readonly stableMs: number
-  /** The time since it has used a notable share of a core. */
+  /** The time since the container last used a notable share of a core. */
   readonly idleMs: number
-  /** The time since its main process was a shell, as it is during init scripts. */
+  /** The time since the container's main process was a shell, as it is during init scripts. */
   readonly sinceScriptMs: number
 }
 

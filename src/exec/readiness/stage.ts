@@ -13,7 +13,10 @@ export interface UnreadyStart extends Observation {
 const healthWaitMsMax = 15_000
 const stalledAfterMsMax = 60_000
 const idleFromMs = 1000
-/** How long a container may take to create its check's program, once it listens or has settled. */
+/**
+ * How long a container may take to install the program of its health check, once it listens or has
+ * settled.
+ */
 const installMs = { withScript: 20_000, withoutScript: 2000 }
 
 export function stageOf(start: UnreadyStart): StartStage {

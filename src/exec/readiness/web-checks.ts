@@ -16,7 +16,7 @@ import { describeOrigin, type ProbeResult } from './probe.ts'
 export interface WebCheckOptions extends DeclaredChecks {
   readonly pace: Pace
   readonly callTimeoutMs: number
-  /** The time to stop after failed checks. */
+  /** The grace period of an instance that is stopped after failed checks. */
   readonly failedGraceMs: number
   readonly checkOwner: CheckOwner | undefined
 }

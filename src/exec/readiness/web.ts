@@ -21,13 +21,16 @@ export interface WebOptions extends WebCheckOptions {
   readonly port: number
   readonly endpoint: Endpoint
   readonly history: StartHistory
-  /** Identifies its config and secrets. The first start with new ones gets a request. */
+  /** Identifies the instance's config and secrets. The first start with new ones gets a request. */
   readonly key: string
   readonly site: StartSpec['site']
-  /** Whether it must respond to a request even without a health path. */
+  /** Whether the instance must respond to a request even without a health path. */
   readonly isChecked: boolean
   readonly startTimeoutMs: number
-  /** Set if it is known to speak HTTP. It then counts as started without a page after this time. */
+  /**
+   * Set if the service is known to speak HTTP. After this time, it counts as started even without a
+   * response to the request for a page.
+   */
   readonly pageMsMax?: number | undefined
   readonly fndUrl: string | undefined
   readonly onUnanswered?: StartSpec['onUnanswered']
@@ -70,7 +73,7 @@ export class Web {
   readonly #process: ServiceProcess
   readonly #options: WebOptions
   readonly #probe: Probe
-  /** Where calls go. The port is 0 until it listens. */
+  /** Where calls go. The port is 0 until the process listens. */
   #target: TcpAddress = { hostname: '', port: 0 }
   #client: PlainClient | undefined
   /** Set by the first 502 during the start. */
@@ -128,7 +131,10 @@ export class Web {
     return this.#client
   }
 
-  /** Reports while there is no response, which may depend on a call of the service to itself. */
+  /**
+   * Sends the start's check, and calls `onUnanswered` while there is no response, because the
+   * response may depend on a call of the service to itself.
+   */
   async #checkStart(deadlineMs: number): Promise<ProbeResult | undefined> {
     const { healthPath = '/', signal, onUnanswered } = this.#options
     const sentMs = performance.now()
@@ -142,7 +148,7 @@ export class Web {
     return sending
   }
 
-  /** Returns the status of the response, if it sent a request. */
+  /** Returns the status of the response, or undefined if the start ended without one. */
   async #waitUntilReady(): Promise<number | undefined> {
     const { endpoint, healthPath, isChecked, key, history, signal, startTimeoutMs } = this.#options
     const { child } = this.#process.sandboxed
