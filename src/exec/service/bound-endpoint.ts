@@ -7,7 +7,7 @@ import { type Endpoint, otherPortAfterMs, type StartHistory } from './endpoint.t
 
 export class BoundEndpoint implements Endpoint {
   readonly #sandboxed: SandboxedProcess
-  /** Its `$PORT`. */
+  /** The value of `$PORT`. */
   readonly #port: number
   readonly #history: StartHistory
   #unmoved: ReadonlySet<number> = new Set()
@@ -52,7 +52,7 @@ export class BoundEndpoint implements Endpoint {
       : { cause: 'other-port', reason: `it listens on port ${other} instead of $PORT` }
   }
 
-  /** A bind is an event, but the `listen` that follows it is not. */
+  /** fnd is notified of a `bind`, but has to poll for the `listen` that follows it. */
   waitForChange(): Promise<void> {
     const { binds } = this.#sandboxed
     if (binds?.hasMissed !== false) return Bun.sleep(20)

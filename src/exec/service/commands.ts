@@ -16,7 +16,7 @@ export const shellPath = existsSync('/bin/bash') ? '/bin/bash' : '/bin/sh'
 
 const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
 
-/** Writes them to `dir`. `seenDir` and `fndPath` are paths as instances see them. */
+/** Writes the commands to `dir`. `seenDir` and `fndPath` are paths as instances see them. */
 export function writeCommands(dir: string, seenDir: string, fndPath: string): void {
   const runner = `BUN_BE_BUN=1 ${quote(fndPath)} --no-env-file ${quote(`${seenDir}/scripts.js`)}`
   const runScript = (tool: string) =>
@@ -64,7 +64,7 @@ exec "$(PATH=\${rest#:}; command -v node)" "$@"
 /** The mounts that bring Node into the sandbox, if it is not in one of the system's directories. */
 export function nodeMounts(path: string): Record<string, string> | undefined {
   if (/^\/(?:usr|bin|nix)\//.test(path)) return undefined
-  // Some builds load their libraries from there.
+  // Some builds load their libraries from the `lib` directory beside `bin`.
   const lib = join(path, '../../lib')
   return {
     [`${sandboxNodeDir}/bin/node`]: path,
@@ -94,7 +94,7 @@ export function serviceEnv(facts: EnvironmentFacts): Env {
   const nodeDirs = nodeDir ? [join(commandsDir, 'host'), nodeDir] : [join(commandsDir, 'embedded')]
   path.push(join(commandsDir, 'any'), ...nodeDirs, baseEnv.PATH)
   const preload = join(commandsDir, preloadName).replace(/[^\w/.-]/g, '\\$&')
-  // These also reach the processes that are started by `process.execPath`.
+  // These variables also reach the processes that are started by `process.execPath`.
   const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install --preload=${preload}` }
   return {
     ...baseEnv,

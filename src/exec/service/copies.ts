@@ -95,7 +95,7 @@ async function removeLargeTree(found: string | Promise<string | undefined>): Pro
   }
 }
 
-/** Lets an instance write whatever uid it gets. Only root can enter the directory above. */
+/** Makes a copy writable for any uid that an instance may get. Only root can enter its parent. */
 export async function openToAll(dir: string | Buffer): Promise<void> {
   await chmod(dir, 0o777)
   // A name need not be UTF-8.

@@ -13,7 +13,7 @@ export interface DiskUse {
   readonly files?: number
   readonly limitMb: number
   readonly largest: WrittenFile | undefined
-  /** At the limit, fnd stops the process. Otherwise the kernel refuses its writes. */
+  /** Whether fnd stops the process at the limit. If not, the kernel refuses its writes. */
   readonly stopsAtLimit: boolean
 }
 
@@ -46,7 +46,10 @@ export async function findNearlyFullLimit(
 
 type Running = readonly (readonly [Measurable, Pick<FnSpec, 'appName' | 'fnName'>])[]
 
-/** Measuring is slow, but a warning must end with its process, whose files are then gone. */
+/**
+ * Caches disk use for each process, because measuring is slow. A warning still ends with its
+ * process, whose files are then gone.
+ */
 export class DiskWatch {
   readonly #running: () => Running
   readonly #uses = new WeakMap<Measurable, DiskUse | undefined>()
@@ -80,7 +83,7 @@ function warningsOf(running: Running, uses: WeakMap<Measurable, DiskUse | undefi
       'write logs to stdout, delete temporary files, and keep data in a volume; or raise the ' +
       `limit, which restarts it and discards these files: fnd fns update ${shellWord(name)} ` +
       `--disk ${2 * use.limitMb}`,
-    // It is the trouble of one app, and the cluster itself is well.
+    // The problem concerns one app, so it does not change the cluster's health.
     expected: true,
   }))
 }

@@ -5,20 +5,20 @@ import type { PortChoice } from '../driver.ts'
 
 /** How earlier instances of a service started, which shortens the next start. Each updates it. */
 export interface StartHistory {
-  /** What they listened on; `'PORT'` for `$PORT`. */
+  /** The port on which earlier instances listened; `'PORT'` for `$PORT`. */
   port?: number | 'PORT'
   /** False for a program that listens briefly to test its port, before it serves on it. */
   bindsOnce?: boolean
-  /** The `key` with which one of them last responded. */
+  /** The `key` with which an instance last responded. */
   checkedKey?: string
   /** The status with which the last checked start ended. */
   status?: number
 }
 
 export interface Endpoint {
-  /** Where it may serve HTTP; undefined while it does not listen. */
+  /** The address at which the service may serve HTTP; undefined while it does not listen. */
   find(): Promise<TcpAddress | undefined> | TcpAddress | undefined
-  /** Where fnd reaches a port that the service has asked for. It need not listen there yet. */
+  /** Where fnd reaches a port that the service has asked for. The port need not be open yet. */
   addressOf(port: number): TcpAddress | undefined
   /** Resolves when `find` is worth calling again. */
   waitForChange(): Promise<void>
@@ -31,5 +31,5 @@ export interface Endpoint {
   whyAbsent(within: string): Pick<StartFailure, 'cause' | 'reason'>
 }
 
-/** A server for metrics often starts before the one on `$PORT`. */
+/** How long to wait for `$PORT` once another port is open: a metrics server often starts first. */
 export const otherPortAfterMs = 1000

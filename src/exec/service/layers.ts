@@ -1,6 +1,6 @@
 /**
- * One directory as the layers of an image have it. An overlay copies a whole file when only its
- * owner or mode changes, as by `chown -R`, and such a copy is nothing that the instance wrote.
+ * The same directory in each layer of an image. An overlay copies a whole file when only its owner
+ * or mode changes, as by `chown -R`, and such a copy is nothing that the instance wrote.
  */
 import type { Stats } from 'node:fs'
 import { lstat } from 'node:fs/promises'

@@ -130,7 +130,8 @@ export function overlayMounts(
     if (layers.length === 0) return addHostVolumes(script, dir, volumes)
     // Without `volatile`, the instance's exit would flush the whole file system.
     addOverlay(script, layers, dir, join(dir, 'app'), 'userxattr,volatile')
-    // The kernel creates these with mode 0, so after a crash `rm -r` would fail on the data.
+    // The kernel creates these directories with mode 0, so after a crash `rm -r` would fail on the
+    // data.
     for (const name of ['', 'incompat', 'incompat/volatile']) {
       script.maybe('fchmodat', AT_FDCWD, join(dir, 'work/work', name), 0o700)
     }

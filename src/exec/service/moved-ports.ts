@@ -1,4 +1,4 @@
-/** Tells a service's owner about the fixed ports that nothing else can reach. */
+/** Notes in a service's log the fixed ports that fnd has moved, which nothing else can reach. */
 import type { BindWatch } from '../process/sockets/binds.ts'
 
 const notesMax = 16

@@ -28,7 +28,7 @@ export class ServiceRecords implements Disposable {
   readonly #output: OutputSink
   #watches: DirectoryWatches | undefined
   readonly #memories = new Map<string, Memory>()
-  /** Without trials and one-off commands. */
+  /** The running processes, except trials and one-off commands. */
   readonly #running = new Map<ServiceProcess, StartSpec>()
   /** The last trial of each `app/fn`, if it wrote a database outside its volumes. */
   readonly #trialDatabases = new Map<string, { readonly image: string; readonly path: string }>()
@@ -86,7 +86,7 @@ export class ServiceRecords implements Disposable {
     return path === undefined ? undefined : { path, isDatabase: false }
   }
 
-  /** What the regular scans of those processes have found. */
+  /** A database that the regular scans have found in a function's processes of these types. */
   knownDatabaseOf(fnId: string, types?: readonly string[]): string | undefined {
     return this.#processesOf(fnId, types).find(({ database }) => database)?.database
   }

@@ -8,9 +8,9 @@ import type { HeldFiles } from './held-files.ts'
 import type { WritableDir } from './written.ts'
 
 export interface CommandOptions {
-  /** The instance id under which its output is logged. */
+  /** The instance id under which the command's output is logged. */
   readonly id: string
-  /** These override the config. */
+  /** Variables that override the config. */
   readonly env?: Env
   readonly onOutput?: OutputReceiver
   /** Set for a command that is not one of the service's process types. */
@@ -35,7 +35,7 @@ export interface RunningCommand {
   stopReason?: string | undefined
   stop(graceMs: number): Promise<void>
   kill(): void
-  /** Its processes, including daemons. Empty if fnd cannot see them. */
+  /** The command's processes, including daemons. Empty if fnd cannot see them. */
   pids(): number[]
   outOfMemoryKills(): number
   memoryBytes(): number | undefined
@@ -46,6 +46,6 @@ export interface RunningCommand {
 export interface CommandFiles {
   open(pid: number): readonly WritableDir[]
   remove(): void
-  /** Present if delaying `remove` is not enough to keep them. */
+  /** Keeps the files readable after the exit. Present only if delaying `remove` is not enough. */
   hold?(): HeldFiles | undefined
 }

@@ -15,12 +15,12 @@ import { findWritten, type WritableDir, type Written } from './written.ts'
 export interface ServiceProcessOptions {
   readonly watches: DirectoryWatches
   readonly diskMb: number
-  /** Its time to stop when it has exceeded `diskMb`. */
+  /** The grace period of a command that is stopped for exceeding `diskMb`. */
   readonly overDiskGraceMs: number
   readonly cwd: string | undefined
   /** Whether the host gives no hard limit, so that fnd must measure. */
   readonly isDiskPolled: boolean
-  /** Whether to look at its files once more before `exited` settles. */
+  /** Whether to scan the command's files once more before `exited` settles. */
   readonly hasLastScan: boolean
   readonly onOutput: OutputReceiver
   /** Undefined if there is no need to look for data. Returns a warning for the first find. */
@@ -39,9 +39,9 @@ export class ServiceProcess<
 > {
   readonly sandboxed: Command
   readonly workspace: Files
-  /** Settles when its processes are gone. Never rejects. */
+  /** Settles when the command's processes are gone. Never rejects. */
   readonly exited: Promise<Exit>
-  /** A database outside its volumes, once a scan has found one. */
+  /** A database outside the volumes, once a scan has found one. */
   database: string | undefined
   readonly #options: ServiceProcessOptions
   readonly #dirs: readonly WritableDir[]
@@ -52,11 +52,11 @@ export class ServiceProcess<
   #isOverDisk = false
   /** The result of the last scan, if fnd enforces the limit. */
   #polledUse: DiskUse | undefined
-  /** Writes through a memory map cause no event, and can fill the holes of its files. */
+  /** Writes through a memory map cause no event, and can fill the holes of sparse files. */
   #mayOutgrowUnseen = false
   #timer: ReturnType<typeof setTimeout> | undefined
   #scanning: Promise<void> | undefined
-  /** Settles when all searches and holders of its files are done. */
+  /** Settles when all searches and holders of the files are done. */
   #readers: Promise<unknown> | undefined
 
   constructor(sandboxed: Command, workspace: Files, options: ServiceProcessOptions) {
@@ -84,13 +84,13 @@ export class ServiceProcess<
     return this.sandboxed.child.pid
   }
 
-  /** SIGTERM to all its processes, then SIGKILL after `graceMs`. */
+  /** Sends SIGTERM to all the command's processes, then SIGKILL after `graceMs`. */
   async stop(graceMs: number): Promise<void> {
     await this.sandboxed.stop(graceMs)
     await this.exited
   }
 
-  /** What would be lost if it stopped now. Undefined after its exit. */
+  /** The files that would be lost if the command stopped now. Undefined after its exit. */
   async findWritten(): Promise<Written | undefined> {
     if (this.sandboxed.child.hasExited) return undefined
     const finding = this.#search()
@@ -98,7 +98,7 @@ export class ServiceProcess<
     return finding
   }
 
-  /** Undefined unless it runs, and has used most of `diskMb`. */
+  /** Undefined unless the command runs, and has used most of `diskMb`. */
   async findNearlyFullDisk(): Promise<DiskUse | undefined> {
     if (this.sandboxed.child.hasExited) return undefined
     if ((this.#polledUse?.share ?? 0) >= nearlyFullShare) return this.#polledUse
@@ -107,7 +107,7 @@ export class ServiceProcess<
     return finding
   }
 
-  /** Its files stay until the result is disposed of. Undefined after its exit. */
+  /** Keeps the command's files until the result is disposed of. Undefined after its exit. */
   holdFiles(): HeldFiles | undefined {
     if (this.sandboxed.child.hasExited) return undefined
     if (this.workspace.hold !== undefined) return this.workspace.hold()
@@ -117,13 +117,13 @@ export class ServiceProcess<
     return files
   }
 
-  /** The beginning and the end of what it wrote to both streams. */
+  /** The beginning and the end of what the command wrote to both streams. */
   output(): string {
     const bytes = withoutPreloadFrames(this.#excerpt.bytes())
     return Bun.stripANSI(new TextDecoder().decode(bytes)).trim()
   }
 
-  /** Adds a line of fnd's own to its output. */
+  /** Adds a line of fnd's own to the command's output. */
   note(text: string): void {
     void this.#receive('stderr', Buffer.from(`fnd: ${text}\n`))
   }
@@ -133,7 +133,7 @@ export class ServiceProcess<
     void this.#options.onOutput('stderr', Buffer.from(`fnd: ${text}\n`))
   }
 
-  /** The error for a start that ended with its exit. */
+  /** The error for a start that ended with the command's exit. */
   async exitError(): Promise<FndError> {
     const { code, signal, outOfMemory, nodeMemory } = await this.exited
     const status = signal ?? `exit code ${code}`

@@ -67,7 +67,7 @@ export interface ServicesDeps {
 }
 
 interface StartOptions extends CommandOptions, Pick<ProcessSpec, 'freePort'> {
-  /** Whether it writes a transpiler cache, unless an earlier instance has left one. */
+  /** Whether the process writes a transpiler cache, unless an earlier instance has left one. */
   readonly fillsCache?: boolean
 }
 

@@ -1,6 +1,7 @@
 /**
- * Keeps what the embedded runtime transpiled while a service started, for its later instances. It
- * is taken before the instance gets a request, so no caller can influence what they run.
+ * Keeps what the embedded runtime transpiled while a service started, for its later instances. The
+ * cache is collected before the instance gets a request, so no caller can influence what later
+ * instances run.
  */
 import { constants } from 'node:fs'
 import { chmod, mkdir, open, readdir, rm, writeFile } from 'node:fs/promises'

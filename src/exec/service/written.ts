@@ -12,15 +12,17 @@ export interface WritableDir {
   readonly label: string
   /** Files that have not changed since this time were deployed. */
   readonly sinceMs?: number
-  /** Its path for the instance, with `.` for the project. Absent if no volume can be inside it. */
+  /**
+   * The path as the instance sees it, with `.` for the project. Absent if no volume can be inside.
+   */
   readonly seenAt?: string
   /** For the upper layer of an overlay: fnd's path of that overlay, while the instance runs. */
   readonly overlay?: string
   /** For the upper layer of a container: the layers below it. */
   readonly layers?: ImageLayers
-  /** It is for temporary files, and the kernel limits its size, so it needs no regular scans. */
+  /** The directory is for temporary files, and the kernel limits its size, so scans skip it. */
   readonly isUnwatched?: boolean
-  /** It is on the file system whose size is `--disk`. */
+  /** The directory is on the file system whose size is `--disk`. */
   readonly isLimited?: boolean
   /** Matches the labelled paths of further files that are not data. */
   readonly disposable?: RegExp
@@ -48,7 +50,7 @@ const disposableDir =
 const generatedDir = /^(?:dist|build|storage\/framework)\//
 const disposableFile = /\.(?:log|pid|lock|te?mp|cache|pyc|tsbuildinfo)$/i
 const database = /\.(?:db3?|sqlite3?|s3db|duckdb|[lmr]db|nedb|realm|aof)$/i
-/** These mark the directories of PostgreSQL, MySQL, MongoDB and LevelDB. */
+/** These file names mark the directories of PostgreSQL, MySQL, MongoDB and LevelDB. */
 const databaseMarker = /^(?:PG_VERSION|ibdata1|WiredTiger|MANIFEST-\d{6})$/
 /** A SQLite file may have any name, but it consists of whole pages. */
 const pageBytesMin = 512
@@ -124,7 +126,7 @@ async function hasSqliteHeader(path: string): Promise<boolean> {
   return buffer.toString('latin1') === sqliteHeader
 }
 
-/** The instance removes and renames files meanwhile. */
+/** Ignores system errors, because the instance removes and renames files during a scan. */
 function ignoreChange(cause: unknown): void {
   if (!isSystemError(cause)) throw cause
 }

@@ -2,16 +2,16 @@
 
 export interface Request {
   readonly tool: string
-  /** The arguments that are not its options. */
+  /** The arguments that are not options of the tool. */
   readonly words: readonly string[]
-  /** The values of its options; none for a switch. */
+  /** The values of the tool's options; none for a switch. */
   readonly options: Partial<Record<Option, string[]>>
 }
 
 type Option = 'dir' | 'filter' | 'exclude' | 'ignored' | Switch
 type Switch = 'all' | 'root' | 'withRoot' | 'optional' | 'parallel'
 
-/** Its message is printed, and the command exits with `code`. */
+/** An error whose message is printed, after which the command exits with `code`. */
 export class Refusal extends Error {
   readonly code: number
 
