@@ -12,7 +12,10 @@ export const commitHeader = 'fnd-git-commit'
 export const deployAgeHeader = 'fnd-deploy-age'
 /** The id of the lock that the request's deploy holds. */
 export const deployIdHeader = 'fnd-deploy-id'
-/** Its value in the first request for a lock, which shows that the header reaches the server. */
+/**
+ * The value of `deployIdHeader` in the first request for a lock, when the deploy has no id yet.
+ * Sending it shows whether the header reaches the server.
+ */
 export const noDeployId = 'none'
 export const commitPattern = /^[\da-f]{7,64}(?:-dirty)?$/
 
@@ -21,7 +24,7 @@ export function includesRole(role: Role, needed: Role): boolean {
   return role === needed || role === 'admin' || (role === 'deploy' && needed !== 'admin')
 }
 
-/** What is stored of a join token. Its holder can compute the id. */
+/** Returns what is stored of a join token. Whoever holds the token can compute its id. */
 export function joinTokenKeyOf(token: string): { readonly id: string; readonly sha256: string } {
   const sha256 = Bun.CryptoHasher.hash('sha256', token.trim(), 'hex')
   return { id: sha256.slice(0, 12), sha256 }

@@ -4,13 +4,13 @@ import type { Check } from './setting-types.ts'
 
 export const isolatedSetting = 'fnd.io/isolated'
 export const allowFromSetting = 'fnd.io/allow-from'
-/** fnd writes this when it creates an app, and leaves it out of responses and limits. */
+/** fnd writes this annotation when it creates an app, and leaves it out of responses and limits. */
 export const serviceNamesMarker = 'fnd.io/service-names'
-/** The command version that introduces all three. */
+/** The command version that introduces the three annotations above. */
 export const appNetworkSince = 9
 
 export interface AppNetwork {
-  /** Its private ports are closed to the apps that `allowFrom` does not name. */
+  /** Whether the app's private ports are closed to the apps that `allowFrom` does not name. */
   readonly isIsolated: boolean
   /** The names of the apps whose processes and containers are admitted. They need not exist. */
   readonly allowFrom: readonly string[]

@@ -20,7 +20,7 @@ export function structure<T>(range: string, isValid: (value: unknown) => boolean
   }
 }
 
-/** Stored with commas. `readItem` returns undefined for an invalid item. */
+/** A list that is stored with commas. `readItem` returns undefined for an invalid item. */
 export function listOf<T>(
   placeholder: string,
   items: string,
@@ -74,7 +74,7 @@ export const serviceNames = listOf('service', 'names of services', name =>
   /^[\w.~$&+:=@-]{1,255}$/.test(name) ? name : undefined,
 )
 
-/** Unlike the name of a service, an alias is asked for, so it may have dots. */
+/** Unlike the name of a service, an alias is set explicitly as a host name, so it may have dots. */
 export const hostAliases = listOf('name', 'host names', name =>
   /^(?:\w[\w-]{0,62}\.){0,8}[^.]+$/.test(name) && serviceNameOf(name.split('.').at(-1) ?? '')
     ? name.toLowerCase()

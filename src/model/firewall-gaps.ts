@@ -1,14 +1,14 @@
 /** What a node leaves open if its host allows no firewall. Pure. */
 
-/** The reasons. All are absent if everything is enforced. */
+/** The reason for each gap. All fields are absent if the firewall enforces everything. */
 export interface FirewallGaps {
   readonly node?: string | undefined
   readonly containers?: string | undefined
-  /** Apps are closed to each other, but their service names lead nowhere. */
+  /** Apps are closed to each other, but connections to service names are refused. */
   readonly names?: string | undefined
 }
 
-/** Empty if there are none. */
+/** Returns an empty string if there are no gaps. */
 export function describeAllGaps(gaps: FirewallGaps): string {
   return [describeGaps(gaps), describeNameGap(gaps)].filter(Boolean).join('; ')
 }

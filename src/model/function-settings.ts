@@ -61,7 +61,7 @@ export function ineffectiveSettings(facts: FnFacts): { setting: Setting; reason:
 
 function needsInstances(setting: Setting, { kind }: FnFacts): Reason {
   const isOfInstances = Object.values<Setting>({ ...instance, ...volume }).includes(setting)
-  // Its cookie also keeps a visitor on one version.
+  // `sticky` also applies to a static site, because its cookie keeps a visitor on one version.
   if (!isOfInstances || setting === instance.isSticky) return false
   return kind === 'static' && 'a static site has no instances'
 }

@@ -4,14 +4,17 @@ import type { WarningCode } from './warning-table.ts'
 /** A problem that an operator should investigate. */
 export interface Warning {
   readonly code: WarningCode
-  /** What it is about, such as `shop/web`, where several warnings can have the same code. */
+  /** The affected object, such as `shop/web`, where several warnings can have the same code. */
   readonly subject?: string
   readonly message: string
   /** The suggested remedy. */
   readonly hint: string
   /** The affected nodes; absent if the problem concerns the whole cluster. */
   readonly nodes?: readonly number[]
-  /** It is expected for now, so it changes neither the health nor the exit code of the status. */
+  /**
+   * The problem is expected for now, so it changes neither the health nor the exit code of `fnd
+   * status`.
+   */
   readonly expected?: true
 }
 

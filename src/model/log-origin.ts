@@ -5,7 +5,7 @@ interface Origin {
   readonly version?: number | null | undefined
 }
 
-/** Such as `worker.1 v3`. Empty for a line that has neither. */
+/** Returns a text such as `worker.1 v3`, or `''` for a line without a process and a version. */
 export function originText({ process, version }: Origin): string {
   return [process, version && `v${version}`].filter(Boolean).join(' ')
 }

@@ -35,11 +35,14 @@ export interface Footprint {
 
 export interface MemoryNeed {
   readonly memoryMb: number
-  /** What it consists of, in words. */
+  /** The summands of `memoryMb`, in words. */
   readonly parts: readonly string[]
 }
 
-/** Calls need the kept instances, and one of any other function, since those can take turns. */
+/**
+ * Calls need memory for all `min-instances`, and for one instance of the largest other function,
+ * because the other functions can run one at a time.
+ */
 export function callsNeedOf(all: readonly Omit<Footprint, 'processes'>[]): MemoryNeed {
   const keptMb = all.reduce((sum, one) => sum + one.instancesMin * one.memoryMb, 0)
   const [largest] = all

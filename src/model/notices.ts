@@ -1,6 +1,6 @@
-/** What the author of a change is told besides its result. */
+/** Notices: the messages that the author of a change gets besides its result. */
 
-/** Programs decide by these, so none may change. */
+/** Programs depend on these codes, so none may change. */
 export const noticeCodes = [
   'allowed-app-missing',
   'canary-ended',
@@ -55,13 +55,16 @@ export function notice(code: NoticeCode, message: string): Notice {
   return { code, message }
 }
 
-/** With this in `Prefer`, the notices are in the body of the response, and not in a header. */
+/** With this token in the `Prefer` header, notices are in the response's body, not in a header. */
 export const noticesPreference = 'notices'
 
-/** With this in `Prefer`, a change that would restart a database gets `restarts-database`. */
+/** With this token in `Prefer`, a change that would restart a database gets `restarts-database`. */
 export const confirmRestartsPreference = 'confirm-restarts'
 
-/** How long a move or a drain has waited so far. With it, a long wait gets `waits-for-command`. */
+/**
+ * The request header that says how long a move or a drain has waited so far. If it is sent, a long
+ * wait gets the response `waits-for-command`.
+ */
 export const waitedHeader = 'fnd-waited-ms'
 
 export const noticesHeader = 'fnd-notices'

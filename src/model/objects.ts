@@ -85,9 +85,9 @@ export const nodeShape = {
   uuid: is.text,
   /** The display name; the host name by default. Need not be unique. */
   name: is.text,
-  /** Where peers reach it, `host:port`. */
+  /** The `host:port` at which peers reach the node. */
   peerAddress: is.text,
-  /** The URL of its HTTP API. */
+  /** The URL of the node's HTTP API. */
   apiUrl: is.text,
   /** The node's fnd version, and the newest command version that it understands. */
   version: is.text,
@@ -105,7 +105,7 @@ export type NodeState = Node['state']
 
 /** The maximum number of files in a bundle. */
 export const bundleFilesMax = 20_000
-/** The same for a service's bundle, which is stored file by file. */
+/** The maximum number of files in a service's bundle, which is stored file by file. */
 export const treeFilesMax = 200_000
 
 /** The id under which instances and load are counted: the function's, or one version's. */

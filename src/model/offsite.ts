@@ -39,7 +39,7 @@ export const isOffsiteSettings = is.object({
   endpoint: is.text,
   region: is.text,
   everyMs: is.positive,
-  /** The cluster that made the settings. One that was restored from it has another id. */
+  /** The cluster that made the settings. A cluster that was restored from it has another id. */
   clusterId: is.text,
   setMs: is.integer,
 })
@@ -49,19 +49,22 @@ const isPointSummary = is.object({
   name: is.text,
   createdMs: is.integer,
   bytes: is.count,
-  /** The stored size of the objects that were uploaded for it. */
+  /** The stored size of the objects that were uploaded for this point. */
   addedBytes: is.count,
   isDamaged: is.boolean,
   isManual: is.optional(is.boolean),
   isProtected: is.optional(is.boolean),
-  /** Present if the point is incomplete. What it lacks may concern no single app. */
+  /**
+   * Present if the point is incomplete. The list is empty if the missing data belongs to no single
+   * app.
+   */
   incompleteApps: is.optional(is.array(is.text)),
 })
 export type PointSummary = is.Infer<typeof isPointSummary>
 
 /** A cluster that was restored from this one has taken the bucket over. */
 const isReplacement = is.object({
-  /** It applies only to the settings with this time. */
+  /** The replacement applies only to the settings that have this `setMs`. */
   setMs: is.integer,
   clusterId: is.text,
   atMs: is.integer,
@@ -78,19 +81,22 @@ export const isOffsiteReport = is.object({
   savedMs: is.integer,
   /** Why the last run failed; empty if it did not. */
   failure: is.text,
-  /** What the last backup lacked. Each completes "the backup lacks". */
+  /** What the last backup lacked. Each text completes the sentence "the backup lacks ...". */
   gaps: is.array(is.text),
   /** The names of missing or changed objects. */
   damaged: is.array(is.text),
   /** Oldest first. */
   points: is.array(isPointSummary),
   storedBytes: is.count,
-  /** Expired points that the bucket's lock does not let go yet. */
+  /** The number of expired points that the bucket's lock still protects from deletion. */
   lockedPoints: is.optional(is.count),
   /** Where the last share of the leader's own verification ended: see `offsite/shares.ts`. */
   verified: is.optional(isVerifiedShare),
   replaced: is.optional(isReplacement),
-  /** A restore or a recovery sets it to the last entry of the cluster that made those settings. */
+  /**
+   * Set by a restore or a recovery: `index` is the last log entry of the cluster that made the
+   * settings with this `setMs`.
+   */
   restored: is.optional(is.object({ setMs: is.integer, index: is.count })),
 })
 export type OffsiteReport = is.Infer<typeof isOffsiteReport>
@@ -111,7 +117,10 @@ export interface Offsite {
   readonly report: OffsiteReport
 }
 
-/** `fnd offsite enable` ends it, because it makes new settings. */
+/**
+ * Returns the replacement that is in effect. `fnd offsite enable` ends a replacement, because it
+ * makes new settings.
+ */
 export function replacementOf({ settings, report }: Offsite): Replacement | undefined {
   return report.replaced?.setMs === settings.setMs ? report.replaced : undefined
 }

@@ -17,11 +17,14 @@ export interface PortName {
   readonly port: number
 }
 
-/** Above the ports that Linux gives to outgoing connections. */
+/** Private addresses use ports above the range that Linux gives to outgoing connections. */
 export const firstPrivatePort = 61_000
 const reference = /\$\{tcp(-host|-port)?:([^\s:{}]+):(\d{1,5})\}/g
 
-/** Whether its app reaches all its TCP ports. The setting applies only to an image's service. */
+/**
+ * Whether the app can reach all TCP ports of the service. `any-port` applies only to a service that
+ * runs an image, and not to a job.
+ */
 export function opensAnyPort({ annotations }: Pick<Fn, 'annotations'>): boolean {
   return (
     annotations[anyPortSetting] === 'true' &&
@@ -30,7 +33,7 @@ export function opensAnyPort({ annotations }: Pick<Fn, 'annotations'>): boolean 
   )
 }
 
-/** Such a service holds state, is always on, and runs on one node of the cluster. */
+/** A service with private ports holds state, is always on, and runs on one node of the cluster. */
 export function hasPrivatePorts(fn: Pick<Fn, 'annotations'>): boolean {
   return hasTcpPorts(fn) || opensAnyPort(fn) || publishSetting in fn.annotations
 }
@@ -73,13 +76,13 @@ export function opensAnyPortOnRoute({ fn, rollout }: Versions): boolean {
   return opensAnyPort(rollout?.previous ?? fn)
 }
 
-/** The further names of an image's service. */
+/** Returns the additional host names of a service. Only a service that runs an image has any. */
 export function aliasesOf({ annotations }: Pick<Fn, 'annotations'>): readonly string[] {
   const { aliases } = functionSettings.service
   return (commandsSetting in annotations && readSettings({ aliases }, annotations).aliases) || []
 }
 
-/** During a rollout, either version counts. */
+/** Returns the private ports. During a rollout, those of both versions count. */
 export function tcpPortsOfRoute(route: Versions): number[] {
   return [...new Set([...tcpPortsOf(route.fn), ...tcpPortsOf(route.rollout?.previous)])]
 }
@@ -94,7 +97,10 @@ export function admits(app: App | undefined, { appId, appName }: ClientApp): boo
   return app !== undefined && (app.id === appId || appNetworkOf(app).allowFrom.includes(appName))
 }
 
-/** Users store the result, so it must never change. It avoids 127.0.x.x, which hosts use. */
+/**
+ * Computes the loopback address of a private port. Users store the result, so the computation must
+ * never change. It avoids 127.0.x.x, which hosts use.
+ */
 export function privateAddressOf(appId: string, { fnName, port }: PortName): Address {
   const hash = createHash('sha256').update(`${appId}/${fnName}:${port}`).digest()
   const bytes = [0, 1, 2].map(at => 1 + (hash.readUInt8(at) % 254))

@@ -1,6 +1,6 @@
 /**
- * Recognises attempts to write a setting that protects something. Other unknown names are passed
- * over, because Fn's tools write some; passing over one of these would leave a function open.
+ * Recognises attempts to write a setting that protects something. Other unknown names are ignored,
+ * because Fn's tools write some, but ignoring a protective setting would leave a function open.
  */
 import { editDistance } from '../base/near.ts'
 

@@ -11,7 +11,7 @@ export const proxyProtocolSetting = annotationKeyOf(published.proxiedPorts)
 /** An annotation of the app, which only an admin may change. */
 export const allowedPortsSetting = 'fnd.io/allow-ports'
 
-/** Stored as `2222,27000-27100`. */
+/** A list of ports and ranges, stored as `2222,27000-27100`. */
 export const portRanges = listOf('ports', 'ports or ranges, as in 2222,27000-27100', text => {
   const [, first, last = first] = /^([1-9]\d*)(?:-([1-9]\d*))?$/.exec(text) ?? []
   const [from, to] = [Number(first), Number(last)]
@@ -25,7 +25,7 @@ export function publishedPortsOf(
   return readSettings({ ports: published.ports }, fn.annotations).ports ?? []
 }
 
-/** The same for annotations as the API shows them. */
+/** Like `publishedPortsOf`, for annotations as the API shows them. */
 export function publishedPortsIn(
   annotations: Readonly<Record<string, unknown>> | null = {},
 ): readonly PublishedPort[] {
@@ -60,7 +60,7 @@ export function databaseWarningOf(fnName: string, port: PublishedPort): string {
   return `${fnName} publishes port ${labelOf(port)}, which seems to lead to a database, so anyone who reaches a node can try to log in; ${localAdviceOf(port)}`
 }
 
-/** One text for each entry of the setting, such as `2222/tcp -> 22`. */
+/** Returns one text for each entry of `publish`, such as `2222/tcp -> 22`. */
 export function describePublished(
   annotations: Readonly<Record<string, unknown>> | null | undefined,
 ): string[] {
@@ -78,7 +78,7 @@ export function describePublished(
   })
 }
 
-/** The same for a stored function; undefined if it publishes nothing. */
+/** Like `describePublished`, for a stored function. Undefined if the function publishes nothing. */
 export function describeStoredPublished({ annotations }: Fn): string[] | undefined {
   if (!(publishSetting in annotations)) return undefined
   const keys = [publishSetting, proxyProtocolSetting]

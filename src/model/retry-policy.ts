@@ -59,7 +59,7 @@ export interface Result {
   /** The function's HTTP status; 0 if it did not respond. */
   readonly status: number
   readonly retryAfterMs: number | undefined
-  /** It has failed whatever its status is, and another attempt would not help. */
+  /** The attempt has failed whatever its status is, and another attempt would not help. */
   readonly isFinalFailure?: boolean | undefined
 }
 

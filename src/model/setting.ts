@@ -8,9 +8,9 @@ export interface Setting {
   readonly name: string
   /** The flag's name, where it differs from `name`. */
   readonly flag?: string
-  /** The command version that introduced it. A cluster with an older node refuses it. */
+  /** The command version that introduced the setting. A cluster with an older node refuses it. */
   readonly since: number
-  /** The same for values that were added later. */
+  /** The command version of each value that was added after the setting. */
   readonly valuesSince?: Readonly<Record<string, number>>
   readonly type: SettingType<unknown>
   /** The default, in its stored form. */
@@ -26,7 +26,7 @@ export interface Setting {
   readonly restarts: boolean
   /** Set if the setting has no flag, and no YAML field derives from this row. */
   readonly isAnnotationOnly?: true
-  /** Finds out whether the function's code or its other settings leave it without effect. */
+  /** Finds out whether the function's code or other settings leave this setting without effect. */
   readonly ignoredWhen?: (facts: FnFacts) => Reason
 }
 

@@ -76,7 +76,10 @@ export const routeSetting = annotationKeyOf(route.path)
 export const jwtKeySetting = annotationKeyOf(route.jwtKey)
 /** The names of the secrets that the last deploy of a function has brought, with commas. */
 export const deployedSecretsKey = 'fnd-deploy/secrets'
-/** These may exceed the 512 bytes of an annotation, as they could in a route, or being a list. */
+/**
+ * The annotations that may exceed the usual limit of 512 bytes, because they are lists or could be
+ * longer in an API v1 route.
+ */
 export const longSettings = [
   ...[route.path, route.jwtKey, route.headers, service.commands].map(annotationKeyOf),
   ...[service.args, service.entrypointArgs, service.healthCommand].map(annotationKeyOf),
@@ -94,7 +97,7 @@ export const longSettings = [
 ]
 export const formats = formatNames
 
-/** A backup has only the hash of a key, so the restore of an app sets that. */
+/** A backup has only the hash of an invoke key, so the restore of an app sets the hash. */
 const isKeyHash = (value: unknown): boolean => /^[0-9a-f]{64}$/.test(Object(value).sha256)
 
 const invokeKey: Check = value =>
@@ -163,7 +166,7 @@ export const appRules: DescribedRules = {
     values: portRanges.range,
     help: 'The ports that a token without the role admin may [publish](../topics/published-ports.md#who-may-publish).',
   },
-  // The restore of an app writes it.
+  // The marker needs a rule, because the restore of an app writes it.
   [serviceNamesMarker]: {
     since: appNetworkSince,
     check: boolean.check,
@@ -307,7 +310,7 @@ export function storedInvokeKey(key: string | { readonly sha256: string }): stri
   return JSON.stringify(`sha256:${hash}`)
 }
 
-/** In hexadecimal. */
+/** Returns the SHA-256 of the app's invoke key in hexadecimal, or undefined if it has no key. */
 export function invokeKeyHashOf(appAnnotations: Annotations): string | undefined {
   return appAnnotations[invokeKeySetting]?.slice('"sha256:'.length, -1)
 }

@@ -7,9 +7,9 @@ import { formatAddress } from '../base/parse/address.ts'
 import type { Fn } from './objects.ts'
 import { describeTcpPorts, opensAnyPort, privateAddressOf, tcpPortsOf } from './private-ports.ts'
 
-/** A deploy writes these two annotations, as lists with commas. This one has a Compose file's. */
+/** The ports that a Compose file lists, with commas. A deploy writes this annotation. */
 export const listedPortsKey = 'fnd-deploy/ports'
-/** The image's `EXPOSE`. */
+/** The ports in the image's `EXPOSE`, with commas. A deploy writes this annotation. */
 export const imagePortsKey = 'fnd-deploy/image-ports'
 
 export const tunnelPortsMax = 16

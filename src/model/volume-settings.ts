@@ -31,7 +31,7 @@ export function volumeSettings(annotations: Annotations = {}) {
 
 type Values = Readonly<Record<string, unknown>>
 
-/** For a function as the server has stored or planned it. */
+/** Whether a function, as the server has stored or planned it, mounts a volume. */
 export function mountsVolume(annotations: Values | undefined): boolean {
   return (
     Boolean(annotations?.[volumesSetting] || annotations?.[layoutSetting]) ||
@@ -39,7 +39,7 @@ export function mountsVolume(annotations: Values | undefined): boolean {
   )
 }
 
-/** For a function whose named volumes may not have been placed yet. */
+/** Like `mountsVolume`, for a function whose named volumes may not have been placed yet. */
 export function mayUseVolumes(annotations: Values = {}): boolean {
   const keys = [namedVolumesSetting, keepImageVolumesSetting, imageVolumesSetting]
   return mountsVolume(annotations) || keys.some(key => annotations[key])
@@ -65,10 +65,13 @@ export function mountedDirsOf(routes: readonly StoredFn[]): string[] {
   return [...new Set(routes.flatMap(mountsOf).map(({ dir }) => dir))]
 }
 
-/** Every call asks for the volume of its function. */
+/** Caches the volume name of a layout, because every call looks up the volume of its function. */
 const sharedNames = new WeakMap<Annotations, string>()
 
-/** If a rollout changes the volume, it is the new one until the rollout fails. */
+/**
+ * Returns the name as `app/volume`. If a rollout changes the volume, the new volume counts until
+ * the rollout fails.
+ */
 export function volumeNameOf({ app, fn, rollout }: StoredFn): string {
   const previous = rollout?.previous.annotations
   const isPrevious = rollout?.failure !== undefined || !mountsVolume(fn.annotations)
@@ -91,10 +94,13 @@ export function sharedSettingsOf(members: readonly StoredFn[]): {
   }
 }
 
-/** The other members of a replica group have a member's latest writes. */
+/** A member of a replica group needs fewer snapshots, because the others have its latest writes. */
 const memberIntervalMs = 3_600_000
 
-/** What the functions of a volume ask for. Undefined if fnd chooses the times of its snapshots. */
+/**
+ * Returns the snapshot times that the functions of a volume ask for. Undefined if fnd chooses the
+ * times.
+ */
 export function snapshotTimesOf(members: readonly StoredFn[]): SnapshotTimes[] | undefined {
   const given = members.flatMap(({ fn }) => volumeSettings(fn.annotations).snapshotEvery ?? [])
   if (given.length > 0) return [...new Set(given)].sort()
@@ -110,7 +116,7 @@ export function isWithin(path: string, dir: string): boolean {
   return `${path}/`.startsWith(`${dir}/`)
 }
 
-/** Those of `paths` that none of `dirs` contains. */
+/** Returns the `paths` that none of `dirs` contains. */
 export function pathsOutside(paths: readonly string[], dirs: readonly string[] = []): string[] {
   return paths.filter(path => !dirs.some(dir => isWithin(path, dir)))
 }
@@ -148,7 +154,10 @@ export function withLentMounts(
   }
 }
 
-/** Advice for such a service avoids `--volume`, which shared volumes and Compose rule out. */
+/**
+ * Advice for a service with named volumes must not suggest `--volume`, which shared volumes and
+ * Compose rule out.
+ */
 export function usesNamedVolumes(annotations: Annotations | undefined): boolean {
   const { namedMounts, keepsImageVolumes } = volumeSettings(annotations)
   return keepsImageVolumes || namedMounts !== undefined

@@ -45,7 +45,7 @@ export const isSnapshot = is.object({
   number: is.positive,
   atMs: is.count,
   reason: is.literal(...snapshotReasons),
-  /** The hash of the pack that lists the others. */
+  /** The hash of the pack that lists the snapshot's other packs. */
   root: is.text,
   /** Bytes by path. */
   sizes: is.record(is.count),
@@ -64,7 +64,7 @@ export interface Volume {
   readonly id: string
   /** `app/function`. Other functions of the app mount it too if they use one of its `names`. */
   readonly name: string
-  /** Its named volumes, whether or not they are mounted. No other row of the app has these. */
+  /** The named volumes in this row, mounted or not. No other row of the app has these names. */
   readonly names?: DirsByName | undefined
   /** A change names the revision that it was decided on, and is void after any other change. */
   readonly revision: number
@@ -74,7 +74,10 @@ export interface Volume {
   /** The latest epochs that ended with a snapshot of everything. */
   readonly savedEpochs: readonly number[]
   readonly phase: VolumePhase
-  /** The home obeys a lease from `promised` on. It sets `on` once it has seen that. */
+  /**
+   * The home obeys the lease from the state `promised` on, and sets `on` once it has seen that
+   * state.
+   */
   readonly lease: 'off' | 'promised' | 'on'
   readonly move?: { readonly to: number; readonly restores?: number | undefined } | undefined
   /** Why the last move was given up. */
@@ -200,7 +203,10 @@ export function changedVolume(old: Volume, change: VolumeChange): Volume | undef
   }
 }
 
-/** These are a fence and a take-over that also record whether writes are left behind. */
+/**
+ * `shut-down` is a `fence` and `fail-over` a `take-over` that also record whether writes are left
+ * behind. `acknowledge` clears the recorded losses.
+ */
 function changedByFailover(
   old: Volume,
   change: Extract<VolumeChange, { do: 'shut-down' | 'fail-over' | 'acknowledge' }>,

@@ -1,9 +1,9 @@
-/** The cluster's webhook, and what it has been told. */
+/** The cluster's webhook, and the warnings that have been sent to it. */
 import * as is from '../base/shape.ts'
 
 /** A warning as the webhook gets it. */
 export const isAlert = is.object({
-  /** Its identity, which stays the same while its message changes. */
+  /** The identity of the warning, which stays the same while its message changes. */
   key: is.text,
   code: is.text,
   subject: is.optional(is.text),
@@ -11,7 +11,7 @@ export const isAlert = is.object({
   hint: is.text,
   nodes: is.array(is.count),
   sinceMs: is.number,
-  /** How often it has come back soon after its end. */
+  /** How often the warning has come back soon after it ended. */
   repeats: is.count,
 })
 export type Alert = is.Infer<typeof isAlert>
@@ -24,7 +24,7 @@ export interface News {
 
 /** A message that the receiver has accepted. */
 export const isDelivery = is.object({
-  /** `setMs` of the webhook that got it. */
+  /** The `setMs` of the webhook that received the message. */
   setMs: is.integer,
   sentMs: is.integer,
   began: is.array(isAlert),
@@ -45,7 +45,7 @@ export interface Webhook {
 
 export const webhookUrlOwner = 'webhook url'
 
-/** Applying a delivery twice changes nothing. One to an earlier URL is ignored. */
+/** Applying a delivery twice changes nothing. A delivery to an earlier URL is ignored. */
 export function withDelivery(webhook: Webhook, { setMs, sentMs, began, ended }: Delivery): Webhook {
   if (setMs !== webhook.setMs) return webhook
   const hasEnded = ({ key, sinceMs }: Alert) =>

@@ -1,6 +1,6 @@
 /** Describes the record of a deploy, for the command line and the console. Pure. */
 
-/** These are fields of a record in the API. */
+/** The fields of a deploy record, as the API returns it, that the descriptions need. */
 interface Described {
   readonly functions: readonly {
     readonly name: string

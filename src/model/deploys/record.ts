@@ -39,10 +39,16 @@ export interface DeployRecord extends Omit<DeployMark, 'appName' | 'ageMs'> {
   readonly number: number
   /** The current version of each function after the deploy, by name. */
   readonly versions: Readonly<Record<string, number>>
-  /** The names of the functions that it has added, changed or removed; `''` stands for the app. */
+  /**
+   * The names of the functions that the deploy has added, changed or removed. `''` stands for the
+   * app.
+   */
   readonly changed: readonly string[]
   readonly undoneBy?: number
-  /** The record is kept only for its files. Later ones are gone, so it cannot be undone. */
+  /**
+   * The record is kept only for its `files`. Later records are gone, so this deploy cannot be
+   * undone.
+   */
   readonly isExpired?: true
 }
 
@@ -51,7 +57,7 @@ export interface RecordedFn {
   readonly version: number
   /** The last version that has served, which is not the current one after a failed start. */
   readonly servedVersion: number
-  /** A canary changes these two, and leaves the current version as it is. */
+  /** A canary changes `newestVersion` and `canaryPercent`, but not the current version. */
   readonly newestVersion: number
   readonly canaryPercent: number
   readonly rollout?: Rollout | undefined

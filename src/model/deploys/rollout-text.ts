@@ -10,7 +10,9 @@ export function rolloutText({ state, reason }: ShownRollout): string {
     : `failed (${reason}); the version from before the last change keeps serving`
 }
 
-/** For a change that needs the volume that the scheduled command of this call has. */
+/**
+ * Describes a rollout that waits for a volume, which the scheduled command of `callId` is using.
+ */
 export function commandWaitText(callId: string): string {
   return `waiting for a scheduled command, while the old version serves; to stop the command: fnd calls cancel ${callId}`
 }

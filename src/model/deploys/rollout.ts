@@ -25,7 +25,7 @@ export type RolloutStep = 'start' | 'replace'
 export interface RolloutFailure {
   /** 0 if no single node failed. */
   readonly node: number
-  /** Without the function's output, which may contain secrets. */
+  /** The reason leaves out the function's output, which may contain secrets. */
   readonly reason: string
   /** The change was not tried, because it has failed on another member of the replica group. */
   readonly isSkipped?: boolean | undefined
@@ -39,7 +39,7 @@ export interface RolloutWorkers {
 }
 
 export interface Rollout {
-  /** Identifies the latest change. A further one restarts the rollout, and keeps `previous`. */
+  /** Identifies the latest change. A further change restarts the rollout, and keeps `previous`. */
   readonly id: string
   readonly atMs: number
   readonly previous: Previous
@@ -59,7 +59,10 @@ const restartingKeys = new Set(
   allSettings.filter(one => one.restarts && !isApiField(one)).map(annotationKeyOf),
 )
 
-/** The function as its calls run. Settings that replace no instance take effect at once. */
+/**
+ * Returns the route that calls use: the previous version during a rollout. Settings that replace no
+ * instance take effect at once.
+ */
 export function served<R extends Stored>(route: R): R {
   if (route.rollout === undefined) return route
   const { appConfig, syslogUrl, image, memoryMb, config, annotations } = route.rollout.previous
@@ -111,12 +114,12 @@ export function hasReplacedOn({ fn, rollout }: Stored, node: number): boolean {
   return stopsFirst(fn) ? Object.keys(rollout.steps).length > 0 : rollout.steps[node] === 'replace'
 }
 
-/** The function as its workers run. They change to the new version before the calls do. */
+/** Returns the route that workers use. Workers switch to the new version before calls do. */
 export function workersRouteOf(route: Stored): Stored {
   return route.rollout?.workers?.areSwitched ? withoutRollout(route) : served(route)
 }
 
-/** Equal texts need the same instances, apart from secrets. */
+/** Two routes with the same identity text can use the same instances, unless secrets differ. */
 export function instanceIdentityOf({ app, fn }: Stored): string {
   const settings = [...restartingKeys].map(key => fn.annotations[key])
   if (needsEmptyVolume(fn.annotations)) settings.push('empty volume')

@@ -1,6 +1,6 @@
 /** Describes what a switch to another version changes besides the code. Pure. */
 
-/** These are fields of a version in the API. */
+/** The fields of a version, as the API returns it, that are compared. */
 interface Compared {
   readonly memory: number
   readonly timeout: number

@@ -86,7 +86,7 @@ export function permissionAt(
   return { ...covering.findLast(one => one.owner !== undefined), path, mode }
 }
 
-/** The entries for one mount. A mount inside another inherits nothing from that. */
+/** Returns the entries for one mount. A nested mount inherits nothing from the outer mount. */
 export function permissionsWithin(all: readonly Permission[], target: string): Permission[] {
   return all.filter(({ path }) => `${path}/`.startsWith(`${target}/`))
 }

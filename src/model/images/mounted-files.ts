@@ -4,8 +4,8 @@ import { isMountTarget } from '../container-setting-types.ts'
 
 export const filesSetting = 'fnd.io/files'
 /**
- * A secret with such a name is never a variable. No deploy removes it, because a rollback may bring
- * back the version that mounts it.
+ * A secret whose name has this prefix never becomes an environment variable. No deploy removes such
+ * a secret, because a rollback may bring back the version that mounts it.
  */
 export const fileSecretPrefix = 'file.'
 export const fileMountsMax = 100

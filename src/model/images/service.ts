@@ -8,14 +8,16 @@ import { annotationKeyOf, readSettings } from '../setting.ts'
 const { commands } = functionSettings.service
 
 export const commandsSetting = annotationKeyOf(commands)
-/** The value of that setting for an image that only runs its own command. */
+/** The value of `commandsSetting` for an image that only runs its own command. */
 export const ownCommandOnly: Readonly<Record<string, string>> = { web: '' }
-/** The `runtime` in the result of such a service's trial start. */
+/** The `runtime` in the result of a trial start of a service that runs an image. */
 export const containerRuntime = 'container'
 
 const runOnceSetting = annotationKeyOf(functionSettings.service.isOneShot)
 
-/** Only deploys run such a service, so it has no process types. */
+/**
+ * Whether the service is a job (`run_once`). Only deploys run a job, so it has no process types.
+ */
 export function isOneShot({ annotations }: Pick<Fn, 'annotations'>): boolean {
   return annotations[runOnceSetting] === 'true' && commandsSetting in annotations
 }
@@ -28,7 +30,10 @@ export function imageServiceOf(fn: Pick<Fn, 'image' | 'annotations'>): ServiceMa
   return processes && { version: 1, kind: 'service', processes }
 }
 
-/** For the output of a failed start in which an init, such as s6-overlay, asks for its place. */
+/**
+ * Returns a hint if the output of a failed start says that an init, such as s6-overlay, must be PID
+ * 1.
+ */
 export function pidOneHintFor(output: string): string | undefined {
   const isAsked = /\b(?:only|must|not|requires?|needs?)\b.{0,40}\b(?:pid ?|process )1\b/i.test(
     output,

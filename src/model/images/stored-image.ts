@@ -14,7 +14,7 @@ export interface ImageManifest {
 export const layersSetting = 'fnd.io/layers'
 /** The registry in the names that fnd gives to images. No resolver knows it (RFC 6761). */
 export const ownImageDomain = 'fnd.invalid'
-/** Its value is the image's name. It tells fnd's builds from all other images of the daemon. */
+/** The Docker label that tells fnd's builds from other images. Its value is the image's name. */
 export const builtAsLabel = 'fnd.built-as'
 /** The name of the app that a build belongs to; `''` if every app may use it. */
 export const builtForLabel = 'fnd.built-for'
@@ -45,7 +45,10 @@ export function architectureOf(cpu: string): string {
   return cpu === 'x64' ? 'amd64' : cpu
 }
 
-/** The architecture of a node without a working daemon, and of an image that a registry selects. */
+/**
+ * `noDaemon` is the architecture of a node without a working Docker daemon. `anyArchitecture` is
+ * that of an image whose variant the registry selects.
+ */
 export const noDaemon = 'none'
 export const anyArchitecture = '*'
 

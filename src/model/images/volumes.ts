@@ -8,7 +8,10 @@ export interface DeclaredVolumes {
   readonly workingDir: string
 }
 
-/** Docker mounts a temporary volume at each of these, even inside another mount. */
+/**
+ * Returns the image's `VOLUME` paths that are not in `paths`. Docker mounts a temporary volume at
+ * each of them, even inside another mount.
+ */
 export function uncoveredVolumes(image: DeclaredVolumes, paths: readonly string[] = []): string[] {
   const targets = paths.map(path => targetOf(image, path))
   return image.volumes.map(path => posix.resolve('/', path)).filter(one => !targets.includes(one))
@@ -31,7 +34,7 @@ export function whyVolumeIsHidden(
   return undefined
 }
 
-/** Names the data that the volume does not keep, and the code that it does. */
+/** Warns of data that the volume does not keep, and of code that it keeps across deploys. */
 export function imageVolumeWarnings(
   image: DeclaredVolumes,
   paths: readonly string[] = [],
@@ -43,7 +46,7 @@ export function imageVolumeWarnings(
   const hasWorkingDir = (path: string): boolean =>
     isWithin(targetOf(image, '.'), targetOf(image, path))
   const covering = paths.find(hasWorkingDir)
-  // An image that works in its own `VOLUME`, as databases do, expects that.
+  // An image whose `WORKDIR` is in its own `VOLUME`, as in a database, expects it to be kept.
   if (covering === undefined || image.volumes.some(hasWorkingDir)) return warnings
   return [
     ...warnings,

@@ -28,7 +28,10 @@ export interface Manifest {
   readonly form?: 'fdk'
   /** The directory inside the bundle in which a module runs; absent: its root. */
   readonly cwd?: string
-  /** A program that was deployed with its directory, and gets a web service's writable one. */
+  /**
+   * Set for a program that was deployed with its directory. Like a web service, it gets a writable
+   * directory.
+   */
   readonly writable?: true
   /** The code may start a server of its own. */
   readonly listens?: true
@@ -147,7 +150,7 @@ function serviceFrom(fields: Record<string, unknown>): ServiceManifest {
   }
 }
 
-/** A process can be given no NUL. */
+/** Rejects NUL characters, which the arguments and variables of a process cannot contain. */
 function isTextMap(value: unknown): value is Record<string, string> {
   if (!(value instanceof Object) || Array.isArray(value)) return false
   return isTexts(Object.values(value)) && !Object.entries(value).join().includes('\0')

@@ -21,7 +21,7 @@ export const serviceDefaults = {
   concurrency: 100,
 } as const
 
-/** What becomes of a written file when its directory gets a volume depends on these. */
+/** The facts about a written file that decide which advice `dataWarning` gives for keeping it. */
 export interface WrittenPlace {
   readonly usesNamedVolumes?: boolean
   /** The mount point of the project's files, if the file is among them. */

@@ -6,7 +6,7 @@ export interface SiteManifest {
 
 /** The site's files in its bundle. Compressed copies are in a directory named after the coding. */
 export const siteDir = 'site'
-/** Has an empty file for each file of the site that a build tool named by its content. */
+/** The directory with an empty marker for each site file that a build tool named by its content. */
 export const immutableDir = 'immutable'
 
 /** The rules at the top of a site, which are not served. */

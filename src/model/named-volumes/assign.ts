@@ -26,7 +26,7 @@ import {
 export interface StoredApp {
   readonly name: string
   readonly services: readonly Service[]
-  /** Those of other apps are ignored. */
+  /** The volume rows. Rows of other apps are ignored. */
   readonly volumes: readonly Pick<Volume, 'name' | 'names' | 'last'>[]
 }
 
@@ -39,7 +39,10 @@ interface Place {
 /** Annotations as a request has them, where `''` removes one. */
 export type AssignedSettings = Readonly<Record<string, VolumeLayout | string>>
 
-/** By the name of the service. Throws `FndError` if one would need two rows, or lose its files. */
+/**
+ * Returns the annotations to write, by service name. Throws `FndError` if a service would need two
+ * rows, or lose its files.
+ */
 export function assignVolumes(
   app: StoredApp,
   changed: readonly ChangedService[],
@@ -81,8 +84,9 @@ function storedService({ services }: StoredApp, name: string): Service | undefin
 }
 
 /**
- * The rows decide, but they learn a name only at its first mount. Until then the stored services
- * do, or else the change itself, which may have been planned together with the rest of its project.
+ * Finds the row and the directory of each named volume. A volume's row takes precedence, but it
+ * records a name only at its first mount. Newer names are looked up in the stored services, or else
+ * in the change itself, which may have been planned together with the rest of its project.
  */
 function knownPlaces(app: StoredApp, changed: readonly Service[]): Map<string, Place> {
   const places = new Map<string, Place>()
@@ -98,7 +102,10 @@ function knownPlaces(app: StoredApp, changed: readonly Service[]): Map<string, P
   return places
 }
 
-/** The directory is not renamed, so the previous version and earlier snapshots still find it. */
+/**
+ * Gives a named volume the directory of the `--volume` path that it replaces. The directory is not
+ * renamed, so the previous version and earlier snapshots still find it.
+ */
 function takeOverPaths(app: string, wanted: WantedVolumes, places: Map<string, Place>): void {
   const who = `${app}/${wanted.service}`
   for (const { name, formerPath: dir } of wanted.mounts) {
@@ -115,7 +122,10 @@ function takeOverPaths(app: string, wanted: WantedVolumes, places: Map<string, P
   }
 }
 
-/** What the service had at the mount point: a `VOLUME` of its image, or a path that it has left. */
+/**
+ * Finds the files that the service had at the mount point: a `VOLUME` of its image, or a `--volume`
+ * path that it no longer mounts.
+ */
 function findEarlierFiles(
   app: StoredApp,
   service: string,
@@ -185,7 +195,10 @@ function volumeFor(
   )
 }
 
-/** Widening or narrowing a path moves files, which must not be those of a name. */
+/**
+ * Refuses a `--volume` path that overlaps the directory of a named volume, because widening or
+ * narrowing a path moves files.
+ */
 function checkPathsAreApart(
   app: string,
   { service, paths }: WantedVolumes,

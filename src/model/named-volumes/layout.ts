@@ -1,9 +1,9 @@
-/** Where the named volumes of a service are stored. The server records this with it. Pure. */
+/** Where a service's named volumes are stored. The server records this in an annotation. Pure. */
 
 import * as is from '../../base/shape.ts'
 import { isMountTarget, structure } from '../container-setting-types.ts'
 
-/** Its encoded form is the name of a directory. */
+/** A `--volume` path or a result of `newDirOf`. Its encoded form is the name of a directory. */
 const isDirectory = is.where(
   is.text,
   dir => /^:?[\w.@+/-]{1,80}$/.test(dir) && !/(^|\/)\.\.?(\/|$)/.test(dir),
@@ -37,13 +37,13 @@ const isPlacedMount = is.object({
   dir: isDirectory,
   target: is.where(is.text, isMountTarget),
   isReadOnly: is.boolean,
-  /** It keeps a `VOLUME` of the image, under a name that fnd has chosen. */
+  /** The mount keeps a `VOLUME` of the image, under a name that fnd has chosen. */
   isOfImage: is.optional(is.boolean),
   /** The file or directory of the volume that is mounted, instead of the whole volume. */
   subpath: is.optional(isSubpath),
   /** The service's `files` at the same target are applied to the volume. */
   isSynced: is.optional(is.boolean),
-  /** The paths below the mount point that do not get those files. */
+  /** The paths below the mount point to which the service's `files` are not applied. */
   ignored: is.optional(is.array(isSubpath)),
   /**
    * The mount came together with its `files`, so a version without them does not have it. A
@@ -54,7 +54,7 @@ const isPlacedMount = is.object({
 
 export type VolumeLayout = is.Infer<typeof isLayout>
 const isLayout = is.object({
-  /** The name of the row, without its app. It is that of a present or former service. */
+  /** The name of the volume's row without its app, which is a present or former service's name. */
   volume: is.where(is.text, name => /^[^/]{1,255}$/.test(name)),
   mounts: is.array(isPlacedMount),
 })

@@ -70,7 +70,10 @@ export function wantedVolumesOf(app: string, fn: ChangedService, old?: Service):
   return { service: fn.name, paths, mounts }
 }
 
-/** A relative path depends on the image's working directory, which only a start learns. */
+/**
+ * Whether a `--volume` path may be mounted at `target`. A relative path depends on the image's
+ * working directory, which is known only when a container starts.
+ */
 export function mayBeAt(path: string, target: string): boolean {
   return path.startsWith('/') ? path === target : target.endsWith(`/${path}`)
 }

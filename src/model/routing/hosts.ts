@@ -16,7 +16,7 @@ export const redirectWwwSetting = 'fnd.io/redirect-www'
 export interface Host {
   /** `shop.example` or `*.shop.example`. */
   readonly name: string
-  /** As it was given, `''` for the whole host. */
+  /** The path as it was given, or `''` for the whole host. */
   readonly path: string
   readonly pattern: Pattern
   /** Set if requests are only redirected to this name. */
@@ -128,7 +128,7 @@ export function defaultHostsOf(app: string, fn: string, appDomains: readonly str
   return appDomains.flatMap(domain => labelsOf(fn, `${app}/${fn}`).map(one => `${one}.${domain}`))
 }
 
-/** The second label is for when the first is taken. */
+/** Returns the plain DNS label, and one with a hash suffix in case the plain label is taken. */
 function labelsOf(name: string, path: string): string[] {
   const tag = createHash('sha256').update(path).digest('hex').slice(0, 6)
   return ['', `-${tag}`].map(suffix => labelOf(name, suffix))

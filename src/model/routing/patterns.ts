@@ -38,7 +38,7 @@ export function patternOf(source: string): Pattern | undefined {
   return wholePattern(source)
 }
 
-/** The pattern of a source that `patternFault` accepts. */
+/** The pattern of a source that `patternError` accepts. */
 export function wholePattern(source: string): Pattern {
   const segments = source.split('/').slice(1)
   const isPrefix = segments.at(-1) === '*'

@@ -20,7 +20,7 @@ const units = [
 /** Undefined if the text is in no known notation. No valid expression gets advice. */
 export function adviceFor(given: string): string | undefined {
   const text = given.trim()
-  // The parser would take it for a date.
+  // The cron parser would take a text with a colon for a date.
   if (text.includes(':')) return timeAdvice(text)
   if (/^(?:rate\s*\(|@?every\b)/i.test(text)) return intervalAdvice(text)
   const short = text.replace(longNames, name => name.slice(0, 3).toUpperCase())

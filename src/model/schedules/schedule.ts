@@ -21,7 +21,10 @@ export interface ScheduleFields {
   readonly path?: string | undefined
   readonly headers?: Readonly<Record<string, string>> | undefined
   readonly overlap?: (typeof overlapPolicies)[number] | undefined
-  /** Set if a deploy adopted the schedule from this platform's files. It follows their rules. */
+  /**
+   * Set if a deploy adopted the schedule from this platform's files. The schedule then follows that
+   * platform's rules.
+   */
   readonly platform?: (typeof schedulePlatforms)[number] | undefined
   readonly paused?: boolean | undefined
 }
@@ -31,7 +34,7 @@ export interface Schedule extends ScheduleFields {
   readonly zone: string
 }
 
-/** Every node holds all schedules in memory. */
+/** Schedules are limited in size, because every node holds all of them in memory. */
 const scheduleBytesMax = 64 * 1024
 const headBytesMax = 8192
 
@@ -102,7 +105,7 @@ const textLike = (rule: string, pattern: RegExp) =>
 const oneOf = (choices: readonly unknown[]) =>
   mustBe(`one of ${choices.join(', ')}`, value => choices.includes(value))
 
-/** Set by fnd, or part of a connection. CGI-style servers read `_` as `-`. */
+/** The headers that fnd sets, or that belong to a connection. CGI-style servers read `_` as `-`. */
 const reservedHeader = new RegExp(
   `^(?:${[
     'fnd?-.*|x-forwarded-prefix|content-length|expect',

@@ -12,7 +12,7 @@ export function servedSchedules(fn: Fn, rollout: Rollout | undefined): Schedule[
   const stored = schedulesOf(fn.annotations)
   if (rollout === undefined) return stored
   const { version, image, annotations } = rollout.previous
-  // The row of an older release lacks the schedules that were added by hand since it began.
+  // A rollout that an older release began lacks the schedules that were added by hand since then.
   if (version === undefined && image === fn.image) return stored
   const old = schedulesOf(annotations)
   return stored.flatMap(({ name, paused }) => {

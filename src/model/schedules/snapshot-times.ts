@@ -10,7 +10,10 @@ export function snapshotTimesError(value: unknown): string | undefined {
   return volume.snapshotEvery.type.check(value)
 }
 
-/** The wait for the next snapshot after one at `atMs`. Each service of a volume can ask for it. */
+/**
+ * Returns the wait for the next snapshot after one at `atMs`. Each service of a volume can set its
+ * own times, and the earliest wins.
+ */
 export function waitAfterMs(all: readonly SnapshotTimes[], atMs: number): number {
   const waitOf = (one: SnapshotTimes): number =>
     typeof one === 'number' ? one : nextStart({ cron: one, zone }, atMs) - atMs

@@ -22,7 +22,7 @@ export function canBePrimary(fn: Pick<Fn, 'annotations'>): boolean {
   return primaryCheckOf(fn.annotations) !== undefined && hasPrivatePorts(fn)
 }
 
-/** The function that has this name or alias, and so keeps it from a group. */
+/** Returns the function that has this name or alias. A replica group then does not get the name. */
 export function ownerOfName(name: string, fns: readonly Fn[]): Fn | undefined {
   return fns.find(fn => fn.name.toLowerCase() === name || aliasesOf(fn).includes(name))
 }

@@ -12,7 +12,7 @@ export function asksForNoMemoryLimit(fn: Fn): boolean {
   return fn.annotations[limitMemorySetting] === 'false' && imageServiceOf(fn) !== undefined
 }
 
-/** A quota is a sum of limits, so within one every service keeps its limit. */
+/** A memory quota is a sum of limits, so in an app with a quota every service keeps its limit. */
 export function hasNoMemoryLimit(app: App, fn: Fn): boolean {
   return asksForNoMemoryLimit(fn) && !Number.isFinite(quotaMbOf(app))
 }

@@ -4,7 +4,7 @@
 export const httpPort = 80
 
 /**
- * Undefined if the name of the service cannot be a host name. One with a dot could hide a public
+ * Undefined if the name of the service cannot be a host name. A name with a dot could hide a public
  * domain, and resolvers take a number for an address.
  */
 export function serviceNameOf(fnName: string): string | undefined {

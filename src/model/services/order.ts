@@ -1,7 +1,7 @@
 /**
  * The order in which the functions of an app start and stop. A function starts after its servers,
- * and stops before them. Those are the services in its `depends-on`, and the services with private
- * ports that it seems to use. Pure.
+ * and stops before them. Its servers are the services in its `depends-on`, and the services with
+ * private ports that it seems to use. Pure.
  */
 
 import { functionSettings } from '../function-settings.ts'
@@ -15,11 +15,11 @@ export interface OrderedFn {
   readonly name: string
   /** The variables in which to look for the names of servers, and references to their ports. */
   readonly config?: Readonly<Record<string, string>> | null | undefined
-  /** As they are stored, or as the API shows them. */
+  /** The annotations as they are stored, or as the API shows them. */
   readonly annotations?: Readonly<Record<string, unknown>> | null | undefined
 }
 
-/** The servers of each function. It has no cycles. */
+/** The servers of each function. The graph has no cycles. */
 export type ServerGraph<F> = ReadonlyMap<F, readonly F[]>
 
 /** `tcp` and `any-port` have private ports, and `client` is everything without a role. */
@@ -43,12 +43,15 @@ export function roleOf(fn: OrderedFn): Role {
   return textOf(fn, service.tcpPorts) === '' ? 'client' : 'tcp'
 }
 
-/** The names in its `depends-on`. */
+/** Returns the names in the function's `depends-on`. */
 export function dependenciesOf(fn: OrderedFn): string[] {
   return textOf(fn, service.dependsOn).split(',').filter(Boolean)
 }
 
-/** An order that fnd has only derived gives way when the server's start stalls. */
+/**
+ * Returns how far the server must have started before the client starts. A dependency that fnd has
+ * only inferred stops blocking the client when the server's start stalls.
+ */
 export function milestoneOf(client: OrderedFn, server: string): Milestone {
   if (!dependenciesOf(client).includes(server)) return 'stalled'
   return textOf(client, service.ignoresHealthOf).split(',').includes(server) ? 'started' : 'ready'
@@ -91,12 +94,16 @@ function refersTo(fn: OrderedFn, other: OrderedFn): boolean {
   )
 }
 
-/** An address may also be stored where fnd cannot see it. */
+/**
+ * Guesses whether `fn` uses the server, because the server's address may also be stored where fnd
+ * cannot see it.
+ */
 function mayUse(fn: OrderedFn, server: OrderedFn, phase: Phase): boolean {
   if (roleOf(fn) === 'client') return isBackEnd(server)
   if (roleOf(fn) === 'run-once')
     return roleOf(server) === 'tcp' || (isLikelyDatabase(server) && !dependenciesOf(fn).length)
-  // With `any-port`, the one with the volume may be the client, and both would wait for each other.
+  // With `any-port`, the service with the volume may be the client, and the two would then wait for
+  // each other.
   if (phase === 'start' && roleOf(server) === 'any-port') return false
   return isLikelyDatabase(server) && !isLikelyDatabase(fn) && !refersTo(fn, server)
 }
@@ -138,7 +145,10 @@ export function serverGraphOf<F extends OrderedFn>(
   return graph
 }
 
-/** Its servers, theirs, and so on. It follows only those for which `isFollowed` holds. */
+/**
+ * Returns the servers of `fn`, transitively. A server's own servers count only if `isFollowed`
+ * holds for it.
+ */
 export function allServersOf<F>(
   graph: ServerGraph<F>,
   fn: F,

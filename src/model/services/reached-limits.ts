@@ -34,7 +34,7 @@ export function reachedLimitNote(limit: ReachableLimit, value: number, isCounted
   return `the container ${verb} reached its limit of ${value} ${unit}; ${advice}`
 }
 
-/** Finds the last such note in the output of a failed start. */
+/** Finds the last `reachedLimitNote` in the output of a failed start. */
 export function reachedLimitHintFor(output: string): string | undefined {
   return output.match(/(?<=fnd: )the container [a-z ]+ reached its limit of [ -~]+/g)?.at(-1)
 }

@@ -46,7 +46,7 @@ export function replicaGroupsOf<F extends NamedFn>(fns: readonly F[]): Map<strin
   return new Map([...groups].sort().map(group => [group, groupMembersOf(group, fns)]))
 }
 
-/** A service that leaves its group still takes its turn in the rollout of that change. */
+/** A service that leaves its group still counts as a member during the rollout of that change. */
 export function groupOfRoute(route: {
   readonly fn: NamedFn
   readonly rollout?: { readonly previous: { readonly annotations: Values } } | undefined

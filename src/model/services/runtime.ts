@@ -2,7 +2,9 @@
 
 export const runtimeSetting = 'fnd.io/runtime'
 
-/** Says that a deploy chose the runtime. No project file names it, and pruning must keep it. */
+/**
+ * Marks a runtime that a deploy chose. No project file names this marker, and pruning must keep it.
+ */
 export const needsNodeMarker = 'fnd-deploy/needs-node'
 
 export const onNodeAnnotations = { [runtimeSetting]: 'node', [needsNodeMarker]: true }

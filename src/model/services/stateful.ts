@@ -24,9 +24,9 @@ export function holdsState(fn: Pick<Fn, 'annotations'>): boolean {
 }
 
 /**
- * The host name of a container of such a service, or of its worker `process`. Servers file their
- * data under it, so it must never change. It leaves out the app and the ids, which a restore may
- * replace.
+ * The host name of a container of a service that holds state, or of its worker `process`. Servers
+ * file their data under this name, so it must never change. The name leaves out the app and the
+ * ids, which a restore may replace.
  */
 export function hostNameOf(fnName: string, process?: string): string {
   const name = ['fnd', fnName, ...(process === undefined ? [] : [process])].join('-')
@@ -37,7 +37,7 @@ export function hostNameOf(fnName: string, process?: string): string {
     .replace(/-$/, '')
 }
 
-/** The host name of the instances of an image's service. Undefined if each has another. */
+/** The host name of the instances of an image's service. Undefined if it differs by instance. */
 export function instanceHostNameOf(fn: Pick<Fn, 'name' | 'annotations'>): string | undefined {
   if (!(commandsSetting in fn.annotations)) return undefined
   const { hostName } = functionSettings.service
@@ -46,8 +46,9 @@ export function instanceHostNameOf(fn: Pick<Fn, 'name' | 'annotations'>): string
 }
 
 /**
- * Whether another node of a cluster takes over this work while its node is away, although it must
- * run only once. Its container then cannot go on without fnd. `ofApp` are all functions of its app.
+ * Whether another node takes over this service or worker while its node is away, although only one
+ * copy may run. Its container then must not keep running without fnd. `ofApp` are all functions of
+ * the app.
  */
 export function movesWhenNodeIsAway(
   route: StoredFn,

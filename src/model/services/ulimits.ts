@@ -1,7 +1,7 @@
 /** The resource limits of setrlimit(2) that a service can ask for, as Docker names them. Pure. */
 import { listOf } from '../container-setting-types.ts'
 
-/** The label of each in /proc/self/limits. */
+/** The label of each limit in /proc/self/limits. */
 export const ulimitLabels = {
   core: 'Max core file size',
   cpu: 'Max cpu time',

@@ -26,7 +26,7 @@ export function hasPortTwice(fn: Settings): boolean {
   return tcpPortsOf(fn).some(one => one === httpPortOf(fn)) && !opensAnyPort(fn)
 }
 
-/** Whether its settings rule out visitors, whichever triggers it has. */
+/** Whether the service's settings rule out visitors, whichever triggers it has. */
 export function refusesVisitors(fn: Settings): boolean {
   if (opensAnyPort(fn)) return httpPortOf(fn) === undefined
   return hasPortTwice(fn) && !(sharedPortMarker in fn.annotations)

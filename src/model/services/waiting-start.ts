@@ -10,7 +10,7 @@ export type StartStage = (typeof startStages)[number]
 /** How far a server must have come before its client starts. */
 export type Milestone = 'started' | 'stalled' | 'ready'
 
-/** A start that takes longer says what it waits for. */
+/** A start that takes longer than this reports what it is waiting for. */
 export const quietStartMs = 8000
 
 /** `upstream` has the stages of the servers for which the server may itself be waiting. */
@@ -23,10 +23,10 @@ export function hasReached(
   return milestone === 'started' && stage !== 'starting'
 }
 
-/** A reason after the first is worth a line only if it lasts for so many polls. */
+/** A reason after the first is reported only if it lasts for this many polls. */
 const lastingPolls = 3
 
-/** Chooses the reasons of one service's slow start that are worth a line. */
+/** Chooses which reasons for one service's slow start are reported. */
 export class ReasonFilter {
   readonly #polls = new Map<string, number>()
 

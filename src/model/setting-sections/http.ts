@@ -12,7 +12,7 @@ import {
 } from '../setting-types.ts'
 import { isNotImage } from './service.ts'
 
-/** The gateway applies these to a request before it becomes a call. */
+/** The gateway applies these settings to a request before it becomes a call. */
 export const access = {
   isPrivate: {
     name: 'private',
@@ -112,7 +112,8 @@ export const route = {
     isAnnotationOnly: true,
     ignoredWhen: isNotImage,
   },
-  // It has no `ignoredWhen`, because every route of IronFunctions sets it, whatever its format.
+  // This setting has no `ignoredWhen`, because every route of IronFunctions sets it, whatever the
+  // route's format.
   hotInstancesMax: {
     name: 'max-concurrency',
     since: 5,

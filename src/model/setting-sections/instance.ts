@@ -16,7 +16,7 @@ import { isImageService, isNotImage, service } from './service.ts'
 
 export const formats = ['http-stream', 'http', 'json', 'cloudevent', 'default'] as const
 
-/** Fn's ceiling. It does not bind services. */
+/** Fn's maximum memory for a function. The limit does not apply to services. */
 export const functionMemoryMbMax = 8192
 
 export const milliCpusMax = 1_024_000

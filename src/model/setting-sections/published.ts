@@ -51,7 +51,7 @@ export function covers({ host: a }: PublishedPort, { host: b }: PublishedPort): 
   return a === undefined || a === b || (a === '0.0.0.0' && b?.includes(':') === false)
 }
 
-/** Such as `2222` or `127.0.0.1:53/udp`. */
+/** Returns a label such as `2222` or `127.0.0.1:53/udp`. */
 export function labelOf({ host, port, protocol }: PublishedPort): string {
   const address = host === undefined ? String(port) : formatAddress({ host, port })
   return protocol === 'udp' ? `${address}/udp` : address

@@ -11,7 +11,7 @@ export const queue = {
     default: false,
     help: 'queue every call that arrives at a trigger, and respond with 202',
     note: 'In YAML, `type: async` means the same.',
-    // Instances see it in FN_TYPE.
+    // Instances see this setting in FN_TYPE.
     restarts: true,
   },
   asyncMethods: {

@@ -33,7 +33,7 @@ import {
 /** The highest `pid_max` of Linux. */
 export const pidsLimitMax = 2 ** 22
 
-/** These apply to web services only. */
+/** The settings that apply only to web services. */
 export const service = {
   runtime: {
     name: 'runtime',
