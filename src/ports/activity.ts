@@ -3,7 +3,9 @@ import type { Clock, TimerClock } from '../base/time/clock.ts'
 import { pollUntil, sleep } from '../base/time/wait.ts'
 import type { Side } from './side.ts'
 
-/** A connection on which the server has spoken last is idle after this time, as in a pool. */
+/**
+ * A connection on which the server has sent last, such as a pooled one, is idle after this time.
+ */
 const idleMs = 5000
 const pollMs = 50
 const headBytesMax = 16 * 1024
@@ -17,7 +19,7 @@ export class Activity {
     this.#clock = clock
   }
 
-  /** Use the result in place of `server`. */
+  /** Watches a connection to the instance at `host`. Use the result in place of `server`. */
   watch(host: string, server: Side): Side {
     const all = this.#open.get(host) ?? new Set()
     const watched = new WatchedServer(server, this.#clock, () => {
@@ -29,7 +31,7 @@ export class Activity {
 
   /** Resolves when all connections to the instance are closed or idle, or at the timeout. */
   async finish(host: string, timeoutMs: number, signal: AbortSignal): Promise<void> {
-    // A connection that has just been assigned to the instance is not among them yet.
+    // A connection that has just been assigned to the instance is not in `#open` yet.
     await sleep(this.#clock, pollMs)
     const isFinished = () => {
       const all = [...(this.#open.get(host) ?? [])]
@@ -119,7 +121,10 @@ function beginsHttpRequest(bytes: Buffer): boolean {
   return /^[A-Z]+ \/\S* HTTP\/1\.[01]$/.test(line)
 }
 
-/** A busy keep-alive connection never becomes idle, and closing it could lose the next request. */
+/**
+ * Adds `Connection: close` to a response. A busy keep-alive connection never becomes idle, and
+ * closing it unannounced could lose the next request.
+ */
 function withConnectionClose(bytes: Buffer): Buffer {
   const end = bytes.subarray(0, headBytesMax).indexOf('\r\n\r\n')
   const head = bytes.toString('latin1', 0, end)

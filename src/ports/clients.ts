@@ -20,7 +20,7 @@ export interface DirectClients {
 }
 
 interface AppClients {
-  /** With the id of the function that each has connected to. */
+  /** The open connections, each with the id of the function that it leads to. */
   readonly open: Map<SocketSide, string>
   readonly refused: { limit: number; unavailable: number }
   limitedMs: number
@@ -32,7 +32,7 @@ export class Clients implements Disposable {
   readonly #relay: Pick<Relay, 'join'>
   readonly #clock: Clock
   readonly #limits: ClientLimits
-  /** By name. */
+  /** By app name. */
   readonly #apps = new Map<string, AppClients>()
   #count = 0
 

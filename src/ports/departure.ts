@@ -13,9 +13,9 @@ const noWait = new BigInt64Array(2)
 const probe = new Uint8Array(1)
 
 /**
- * Both send the same FIN, but only a closed socket responds to data with a reset. The probe is an
- * urgent byte, which is not part of the stream that a client reads. Clients are on this machine, so
- * the reset arrives before the probe's system call returns.
+ * A closed and a half-closed socket send the same FIN, but only a closed one responds to data with
+ * a reset. The probe is an urgent byte, which is not part of the stream that a client reads.
+ * Clients are on this machine, so the reset arrives before the probe's system call returns.
  *
  * Nothing else may have been sent on `fd`. `hasUnread` says that a FIN may be stuck behind data.
  */

@@ -15,7 +15,7 @@ import type { PrivatePorts, PrivatePortsDeps } from './private-ports.ts'
 import { SocketSide } from './socket-side.ts'
 import { Turns } from './turns.ts'
 
-/** False for its workers and commands, which get no connections. */
+/** False for the workers and commands of a service with `any-port`, which get no connections. */
 export function isAnyPortInstance({ service, purpose }: StartSpec): boolean {
   return service?.opensAnyPort === true && purpose === 'instance'
 }
@@ -24,7 +24,7 @@ export class LazyPorts implements AsyncDisposable {
   readonly #routes = new Map<string, FnRoute>()
   readonly #deps = Promise.withResolvers<PrivatePortsDeps>()
   readonly #turns = new Turns()
-  /** Each adds a container that started before the first port existed. */
+  /** Callbacks that add the containers which started before the first private port existed. */
   readonly #waiting = new Set<(ports: PrivatePorts) => void>()
   #loading: Promise<PrivatePorts> | undefined
   #loaded: PrivatePorts | undefined
@@ -44,7 +44,7 @@ export class LazyPorts implements AsyncDisposable {
     })
   }
 
-  /** Adds what an instance needs to reach its app's ports. Its `env` includes the secrets. */
+  /** Adds what an instance needs to reach its app's ports. `spec.env` includes the secrets. */
   async connect(spec: StartSpec): Promise<StartSpec> {
     const usesPorts = this.hasPortsFor(spec) || referencesIn(spec.env).length > 0
     if (this.#isClosed || !usesPorts) return spec
@@ -58,7 +58,7 @@ export class LazyPorts implements AsyncDisposable {
     return { ...spec, env, hasTrigger: hasTrigger(), ...(isShared && { sharesPort: hasTrigger }) }
   }
 
-  /** Whether its app has ports, or is admitted to those of another. */
+  /** Whether the function's app has private ports, or is admitted to those of another app. */
   hasPortsFor(spec: FnSpec): boolean {
     return (
       spec.service?.tcpPorts !== undefined ||
@@ -109,12 +109,15 @@ export class LazyPorts implements AsyncDisposable {
     )
   }
 
-  /** Whether a service or a group with `any-port` listens there. It may wait for a restart. */
+  /**
+   * Whether a service or a replica group with `any-port` listens on the port. The lookup may wait
+   * for a restart of the service.
+   */
   async isOpen(target: Target): Promise<boolean> {
     return (await this.#load()).isOpen(target)
   }
 
-  /** Sends the primary check of a replica group's member, on whichever node that runs. */
+  /** Sends the primary check to a member of a replica group, on whichever node the member runs. */
   async isPrimary(fnId: string): Promise<boolean> {
     return this.#routes.has(fnId) && (await this.#load()).isPrimary(fnId)
   }
@@ -133,7 +136,7 @@ export class LazyPorts implements AsyncDisposable {
     ports?.[Symbol.dispose]()
   }
 
-  /** In such an app, any function can take or free the name of a group. */
+  /** In an app with a primary check, a change of any function can take or free a group's name. */
   #hasGroup(appId: string | undefined): boolean {
     return this.#routes.values().some(({ app, fn }) => app.id === appId && canBePrimary(fn))
   }

@@ -14,7 +14,7 @@ import type { Target } from './peer-streams.ts'
 export interface LocalServersDeps {
   readonly clock: Clock
   readonly runner: Pick<Runner, 'allTcpPortsOf' | 'holdingOf'>
-  /** That of the version which serves. */
+  /** Returns the spec of the version that serves. */
   readonly specOf: (fnId: string) => FnSpec | undefined
   /** The starts under way, if the function is a member of a replica group. */
   readonly memberStartsOf: (fnId: string) => readonly StartProgress[]
@@ -25,15 +25,15 @@ interface Container {
   readonly progress: StartSpec['progress']
   readonly network: ContainerNetwork
   readonly addedMs: number
-  /** For connections that come before it is ready. */
+  /** The addresses for connections that arrive before the instance is ready. */
   readonly tcp: TcpPorts
-  /** The ports on which it has listened. */
+  /** The ports on which the container has been seen to listen. */
   readonly seen: Set<number>
 }
 
 export class LocalServers {
   readonly #deps: LocalServersDeps
-  /** Those of instances with `any-port`, oldest first. */
+  /** The containers of instances with `any-port`, oldest first. */
   readonly #containers = new Set<Container>()
   readonly #readings = new Map<Container, Promise<number[]>>()
   readonly #leaving = new WeakSet<TcpPorts>()
@@ -60,7 +60,7 @@ export class LocalServers {
     }
   }
 
-  /** From now on, it gets a connection only if no other instance can take that. */
+  /** From now on, the instance gets a connection only if no other instance can take it. */
   markLeaving(instance: TcpPorts): void {
     this.#leaving.add(instance)
   }
@@ -72,7 +72,7 @@ export class LocalServers {
     return staying.length > 0 ? staying : all
   }
 
-  /** The instances take turns. */
+  /** Picks the instance for a connection, in round-robin order. */
   pick(target: Target): TcpPorts | undefined {
     const turnOf = (one: TcpPorts) => this.#lastTurns.get(one) ?? 0
     const [next] = this.#candidatesFor(target).sort((a, b) => turnOf(a) - turnOf(b))
@@ -113,13 +113,16 @@ export class LocalServers {
   #unreadyOf({ fnId, port }: Target): TcpPorts[] {
     return [...this.#containers].flatMap(({ progress, tcp }) => {
       if (progress?.spec.fnId !== fnId || progress.hasEnded) return []
-      // PostgreSQL listens during its recovery, but turns every client away.
+      // PostgreSQL listens during its recovery, but rejects every client.
       if (progress.condition.port === port) return []
       return progress.stage !== 'starting' && progress.ports?.reachable.includes(port) ? tcp : []
     })
   }
 
-  /** It reads the kernel's tables, because servers log a trial connection, or even ban its host. */
+  /**
+   * Reads the kernel's socket tables instead of connecting, because servers log a trial connection,
+   * or even ban its host.
+   */
   async stateOf({ fnId, port }: Target): Promise<PortState> {
     const spec = this.#deps.specOf(fnId)
     if (spec === undefined) return 'pending'
@@ -130,7 +133,7 @@ export class LocalServers {
       const { host } = instance.addressOf(port) ?? {}
       if (host === undefined) continue
       const container = [...this.#containers].findLast(one => one.network.address === host)
-      // If fnd cannot enter its network, only a connection can tell.
+      // If fnd cannot enter the container's network, only a connection attempt can tell.
       if (container === undefined || (await this.#listens(container, port))) return 'ready'
       const isNew = this.#deps.clock.monotonicMs() - container.addedMs < startTimeoutMsOf(spec)
       isPending ||= (isNew && !container.seen.has(port)) || instance.stopping.aborted
@@ -148,7 +151,8 @@ export class LocalServers {
   }
 
   async #listens(container: Container, port: number): Promise<boolean> {
-    // The lookups of one turn share a reading, so that a port scan cannot block the event loop.
+    // The lookups in one turn of the event loop share one read of the socket tables, so that a port
+    // scan cannot block the loop.
     const ports = await joinOrRun(this.#readings, container, async () => {
       await setImmediate()
       return this.#containers.has(container) ? container.network.enter(reachablePorts) : []

@@ -7,8 +7,8 @@ import type { Target } from './peer-streams.ts'
 
 /**
  * `ready`: an instance listens there that is ready, or for which clients have waited long enough.
- * `early`: only one that is still starting does.
- * `pending`: none does, but the service is starting, or has just started.
+ * `early`: only an instance that is still starting listens there.
+ * `pending`: no instance listens there, but the service is starting, or has just started.
  */
 export const portStates = ['ready', 'early', 'pending', 'closed'] as const
 export type PortState = (typeof portStates)[number]
@@ -20,7 +20,7 @@ export interface OpenPortsDeps {
   readonly stateOf: (target: Target) => Promise<PortState | undefined>
   /** Calls `expect` on the other nodes, to which a client may move together with its server. */
   readonly share: (target: Target) => void
-  /** Whether `tcp` lists it. */
+  /** Whether the service's `tcp` or `publish` setting declares the port. */
   readonly isDeclared: (target: Target) => boolean
   /** How long a client may wait. 0 if the service is stopped or gone, or its home is lost. */
   readonly waitMsOf: (target: Target) => number
@@ -28,7 +28,10 @@ export interface OpenPortsDeps {
 
 /** A port that was open counts as open for this long, so that busy clients cause few lookups. */
 const freshMs = 1000
-/** The members of a database cluster become ready only once they have reached each other. */
+/**
+ * After this wait, a client may connect to an instance that is still starting, because the members
+ * of a database cluster become ready only once they have reached each other.
+ */
 const earlyWaitMs = 15_000
 /** A port in use is shared again after this time, for the nodes that have started since. */
 const shareMs = 10_000
@@ -83,13 +86,16 @@ export class OpenPorts {
     })
   }
 
-  /** Another node has found the port open. */
+  /** Records that another node has found the port open. */
   expect(target: Target): void {
     const key = keyOf(target)
     this.#remember(key, { atMs: -Infinity, ...this.#found.get(key), state: 'ready' })
   }
 
-  /** After `fnd stop`, a service may start long after those that try its ports. */
+  /**
+   * Forgets a stopped service's ports, so that clients do not wait for them. After `fnd stop`, the
+   * service may start long after the clients that try its ports.
+   */
   forget(fnId: string): void {
     for (const key of this.#found.keys()) if (key.startsWith(`${fnId}:`)) this.#found.delete(key)
   }

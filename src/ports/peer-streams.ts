@@ -20,9 +20,9 @@ export type Target = is.Infer<typeof isTarget>
 export const isTarget = is.object({
   fnId: is.text,
   port: is.positive,
-  /** An instance that is still starting may take it. */
+  /** An instance that is still starting may take the connection. */
   isEarly: is.optional(is.boolean),
-  /** A new instance may need this client to become healthy, and so comes before a ready one. */
+  /** A new instance may need this client to become healthy, so it is preferred to a ready one. */
   isSetup: is.optional(is.boolean),
   /** The client has come through a published port. */
   published: is.optional(is.literal('tcp', 'udp')),
@@ -72,7 +72,10 @@ export class PeerStreams {
     this.#link.close()
   }
 
-  /** Joins `client` to the peer's instance. False if it has none, and nothing has been sent. */
+  /**
+   * Joins `client` to the peer's instance. Resolves to false if the peer has none; no data of the
+   * client has then been sent.
+   */
   open(target: Target, client: Side): Promise<boolean> {
     if (!this.#link.isOpen) return Promise.resolve(false)
     const stream = this.#add(++this.#lastId)
@@ -103,7 +106,7 @@ export class PeerStreams {
     if (this.#batchBytes === 0) return
     const frames = this.#batch.subarray(0, this.#batchBytes)
     this.#batchBytes = 0
-    // The link keeps what the kernel does not take.
+    // The link keeps a reference to what the kernel does not take, so that buffer cannot be reused.
     if (this.#link.pendingBytes > 0) this.#link.write(Buffer.from(frames))
     else if (!this.#link.write(frames)) this.#batch = Buffer.allocUnsafeSlow(batchBytesMax)
   }
@@ -146,7 +149,7 @@ class Stream implements Side {
   onResponse: ((isReady: boolean) => void) | undefined
   readonly #owner: PeerStreams
   #other: Side | undefined
-  /** Both count the bytes that have not been credited. */
+  /** Both counters hold the bytes that have not been credited yet. */
   #sentBytes = 0
   #receivedBytes = 0
   #isPaused = false

@@ -1,4 +1,6 @@
-/** Sends the primary check of a replica group's member, from the node on which that runs. */
+/**
+ * Sends the primary check to a member of a replica group, from the node on which the member runs.
+ */
 import { connect } from 'node:net'
 import { ignoreOperational } from '../base/errors.ts'
 import type { Address } from '../base/parse/address.ts'

@@ -1,17 +1,20 @@
 /** Decides which member of a replica group gets new connections, and which lose theirs. Pure. */
 
-/** `silent` is no response in time. */
+/** `silent` means that no response arrived in time. */
 export const checkResults = ['passes', 'fails', 'silent'] as const
 export type CheckResult = (typeof checkResults)[number]
 
 export interface CheckedMember {
-  /** Undefined until its first check has ended. */
+  /** Undefined until the member's first check has ended. */
   readonly result: CheckResult | undefined
-  /** When it last passed. */
+  /** When the member last passed its check. */
   readonly passedMs: number
 }
 
-/** A snapshot freezes the primary, which should not cost its clients their transactions. */
+/**
+ * A silent primary keeps its clients this long, because a snapshot freezes the primary, which
+ * should not abort their transactions.
+ */
 const silenceMsMax = 10_000
 
 /** Undefined unless all members have been checked, and exactly one passes. */

@@ -1,4 +1,7 @@
-/** Leads this node's clients of one replica group to its primary, and checks while it has any. */
+/**
+ * Connects this node's clients of one replica group to the group's primary. The members are checked
+ * only while the group has clients here.
+ */
 import { contain } from '../base/faults.ts'
 import type { TimerClock } from '../base/time/clock.ts'
 import { PacedTimer } from '../base/time/paced-timer.ts'
@@ -19,7 +22,7 @@ export interface PrimaryWatchDeps {
 class Member {
   readonly fnId: string
   readonly clients = new Set<SocketSide>()
-  /** The ports found open since its last check, so that busy clients cause few lookups. */
+  /** The ports found open since the member's last check, so that busy clients cause few lookups. */
   readonly openPorts = new Set<number>()
   result: CheckResult | undefined
   passedMs = -Infinity
@@ -38,7 +41,10 @@ class Member {
 const checkEveryMs = 500
 const clientWaitMs = 5000
 const retryMs = 25
-/** The checks outlast the last client, so that one without a pool seldom waits for them. */
+/**
+ * The checks continue this long after the last client, so that a client without a connection pool
+ * seldom waits for them.
+ */
 const lingerMs = 30_000
 const operation = 'checking the primary of a replica group'
 
@@ -106,7 +112,7 @@ export class PrimaryWatch implements Disposable {
     const startMs = clock.monotonicMs()
     this.#usedMs = startMs
     if (this.#timer.isResting) {
-      // The results from before a rest are out of date.
+      // The results from before the checks paused are out of date.
       this.#members = this.#members.map(({ fnId }) => new Member(fnId))
       this.#timer.wake()
       this.#tick()

@@ -72,7 +72,7 @@ export interface PrivatePortsDeps {
   readonly direct: DirectClients
 }
 
-/** What exists before this code is loaded. Call `update` when it changes. */
+/** The state that `LazyPorts` keeps before this module is loaded. Call `update` when it changes. */
 export interface PortsState {
   /** The functions with ports, by id. */
   readonly routes: ReadonlyMap<string, FnRoute>
@@ -110,10 +110,10 @@ export class PrivatePorts implements Disposable {
   /** By the id of the group. */
   readonly #watches = new Map<string, PrimaryWatch>()
   readonly #host = this.#resources.use(new Listeners(port => this.#listenOnHost(port)))
-  /** With the app of each container. */
+  /** The listeners in each container, with the container's app. */
   readonly #containers = new Map<Listeners, ClientApp>()
   #ports: readonly PrivatePort[] = []
-  /** Containers do not get these. */
+  /** The ports for SSH tunnels, which are opened on the host but not in containers. */
   #tunnels: readonly PrivatePort[] = []
   /** Exists once a service has published a port. */
   #published: PublishedPorts | undefined
@@ -149,7 +149,8 @@ export class PrivatePorts implements Disposable {
       instanceOf: target => this.servers.pick(target),
       lookUp: target => (this.#isDeclared(target) ? undefined : this.#lookUp(target)),
       isEarly: target => this.#open.isEarly(target),
-      // A primary that stops sends its last changes to the other members, and hands over.
+      // A primary needs its connections while it stops, to send its last changes to the other
+      // members and hand over.
       lastsUntilExit: ({ fnId }) => replicaGroupOf(routes.get(fnId)?.fn.annotations) !== undefined,
       watch: ({ fnId }, host, server) =>
         finishesRequests(this.#specOf(fnId)) ? this.#activity.watch(host, server) : server,
@@ -232,7 +233,7 @@ export class PrivatePorts implements Disposable {
     return opened.move()
   }
 
-  /** Before an instance stops, this waits for the requests that its connections have under way. */
+  /** Waits, before an instance stops, for the requests that its connections have under way. */
   async finishRequests(spec: FnSpec, instance: TcpPorts, overdue: AbortSignal): Promise<void> {
     const route = this.#routes.get(spec.fnId)
     if (!finishesRequests(spec) || route === undefined || isStopped(route.fn)) return
@@ -406,7 +407,10 @@ function portsOf(
   })
 }
 
-/** With a volume, the next instance starts only after this one, so a wait adds to the pause. */
+/**
+ * Whether a stop waits for requests. With a volume it does not: the next instance starts only after
+ * this one has stopped, so the wait would prolong the outage.
+ */
 function finishesRequests(spec: FnSpec | undefined): boolean {
   return spec?.service?.opensAnyPort === true && spec.volume === undefined
 }

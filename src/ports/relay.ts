@@ -21,7 +21,10 @@ export interface RelayDeps {
   readonly nodeOf: (fnId: string) => number | undefined
   /** The instance on this node that takes the next connection. */
   readonly instanceOf: (target: Target) => TcpPorts | undefined
-  /** Asked after a failed attempt. Undefined for a declared port, which is always worth another. */
+  /**
+   * Called after a failed attempt. Returns undefined for a declared port, which is always worth
+   * another attempt.
+   */
   readonly lookUp?: (target: Target) => Promise<SettledState> | undefined
   /** Whether the last lookup has found the port only on an instance that is starting. */
   readonly isEarly?: (target: Target) => boolean
@@ -117,7 +120,8 @@ export class Relay implements Disposable {
     if (known !== undefined) return known
     const servers = new Set<SocketSide>()
     this.#servers.set(instance, servers)
-    // A server that stops gracefully waits for its clients. It can still send its last responses.
+    // A server that stops gracefully waits for its clients, so their connections are half-closed.
+    // The server can still send its last responses.
     instance.stopping.addEventListener('abort', () => {
       for (const server of servers) server.end()
     })

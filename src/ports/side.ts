@@ -2,11 +2,11 @@
 export interface Side {
   /** Set while a datagram should be dropped instead of written. */
   readonly isCongested?: boolean
-  /** Begins to pass what it receives to `other`. */
+  /** Begins to pass what this side receives to `other`. */
   attach(other: Side): void
   /** Copies what it cannot send at once, and pauses the other side while that is too much. */
   write(bytes: Buffer): void
-  /** Ends its output after what is unsent. It still receives. */
+  /** Half-closes: ends the output after the unsent bytes. This side still receives. */
   end(): void
   /** The other side is gone. Sends what is unsent, and closes. */
   close(): void

@@ -8,9 +8,11 @@ import { hasClientLeft } from './departure.ts'
 import type { Side } from './side.ts'
 import type { Turns } from './turns.ts'
 
-/** How long a side may read nothing of the last bytes, once the other side is gone. */
+/**
+ * Once the other side is gone, a socket is reset if it takes none of its last bytes for this long.
+ */
 const lingerMs = 60_000
-/** A client that waits is read this far, so that its disconnect is noticed. */
+/** Up to this much is read from a waiting client, so that its disconnect is noticed. */
 const earlyBytesMax = 16 * 1024
 
 export class SocketSide implements Side {
@@ -35,7 +37,7 @@ export class SocketSide implements Side {
   #isOtherFull = false
   #isYielding = false
   #isPaused = false
-  /** Set once it is closing. */
+  /** Set once the socket is closing. */
   #linger: Timer | undefined
 
   /** Binds synchronously, in the calling thread's network namespace. Throws if that fails. */
@@ -110,8 +112,8 @@ export class SocketSide implements Side {
   }
 
   /**
-   * For a client that has to wait for an instance. If it leaves before `attach`, what it has sent
-   * is dropped: it has taken that for failed, and may send it again.
+   * Marks a client that has to wait for an instance. If the client leaves before `attach`, its data
+   * is dropped, because the client considers that request failed and may send it again.
    */
   markWaiting(): void {
     if (this.#isWaiting || !this.#isLocal) return
@@ -152,7 +154,7 @@ export class SocketSide implements Side {
   close(): void {
     if (this.isClosed || this.#linger !== undefined) return
     this.#linger = setTimeout(() => this.reset(), lingerMs).unref()
-    // A program that is blocked in a write would never read the rest.
+    // Reading resumes, because a program that is blocked in a write would never read the rest.
     this.resume()
     this.#flush()
   }

@@ -22,7 +22,10 @@ export function claimNameOf(port: PublishedPort): string {
   return `published/${port.protocol}/${labelOf({ ...port, protocol: 'tcp' })}`
 }
 
-/** The settings count too, because a listener may open after the published ports, or on demand. */
+/**
+ * Returns the ports that fnd itself uses. Configured ports count too, because a listener may open
+ * after the published ports, or on demand.
+ */
 function ownPortsOf({ config, addresses }: ClaimDeps): (number | undefined)[] {
   const { admin, tls, redis, cluster } = config
   const console = typeof admin.console === 'object' ? admin.console : undefined

@@ -16,7 +16,10 @@ export interface Owner {
 
 const perNodeMax = 20_000
 
-/** A connection takes up to two descriptors. Private ports may take half, and these a quarter. */
+/**
+ * A connection takes up to two file descriptors. Private ports may take half of all descriptors,
+ * and published ports a quarter.
+ */
 export function limitsFor(openFilesMax: number): Limits {
   const perNode = Math.min(perNodeMax, Math.floor(openFilesMax / 8))
   const [perApp, perPort, perClient] = [perNode >> 1, perNode >> 2, perNode >> 3]

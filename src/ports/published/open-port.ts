@@ -34,10 +34,10 @@ export class PortCounts {
 }
 
 export interface OpenPort extends Disposable {
-  /** Replaced when the service's settings change. It applies to new clients. */
+  /** Replaced when the service's settings change. The new plan applies to new clients. */
   planned: PlannedPort
   readonly counts: PortCounts
-  /** The open connections or flows. */
+  /** The number of open connections or flows. */
   readonly size: number
   /** Closes what has been idle for too long, and brings the counts of bytes up to date. */
   sweep(nowMs: number): void

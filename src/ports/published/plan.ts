@@ -10,7 +10,7 @@ import {
 import type { FnRoute } from '../../store/state/state.ts'
 
 export interface PlannedPort extends PublishedPort {
-  /** The same for as long as the service keeps the listener. */
+  /** Identifies the listener, and stays the same for as long as the service keeps it. */
   readonly key: string
   readonly appId: string
   readonly appName: string

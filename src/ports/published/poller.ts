@@ -20,7 +20,7 @@ const [eventWords, dataWord] = process.arch === 'x64' ? [3, 1] : [4, 2]
 export class Poller {
   readonly #handlers = new Map<number, OnReadable>()
   readonly #events = new Int32Array(eventsMax * eventWords)
-  /** Open only while it has sockets. */
+  /** The epoll descriptor, which is open only while the poller has sockets. */
   #epoll: number | undefined
   #cancelWait: (() => void) | undefined
 

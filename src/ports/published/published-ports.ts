@@ -38,7 +38,10 @@ export interface PublishedPortsDeps extends ClaimDeps {
   readonly metrics: Pick<Metrics, 'add'>
 }
 
-/** Each service has its own of these, so that a flood of one leaves the others their share. */
+/**
+ * Each service has its own poller and buffers, so that a flood of one service leaves the others
+ * their share.
+ */
 interface Service {
   readonly poller: Poller
   readonly backlog: Backlog

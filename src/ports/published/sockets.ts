@@ -1,6 +1,7 @@
 /**
- * The sockets of published ports, made with system calls. Bun's own accept and receive until the
- * kernel has nothing left, which a flood prevents, and cannot choose the source of a datagram.
+ * The sockets of published ports, made with system calls. Bun's own sockets keep accepting and
+ * receiving until the kernel has nothing left, which never happens in a flood. They also cannot
+ * choose the source address of a datagram.
  */
 import { ptr } from 'bun:ffi'
 import { constants } from 'node:os'
@@ -113,7 +114,7 @@ export class Datagrams {
 
   /** Identifies the sender of the last datagram and the local address that it went to. */
   lastPath(): string {
-    // The routing table chooses the interface for a response.
+    // Clears the interface index, so that the routing table chooses the interface for a response.
     const isIpv6 = this.#block.readUInt16LE(at.name) === c.AF_INET6
     this.#block.writeUInt32LE(0, controlAt + controlHeadBytes + (isIpv6 ? 16 : 0))
     return this.#block.toString('latin1', at.name, at.data)

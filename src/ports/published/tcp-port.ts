@@ -10,7 +10,7 @@ import { unit } from './poller.ts'
 import { clientKeyOf, nameBytesMax, proxyHeaderOf } from './socket-names.ts'
 import { acceptClient, closeSocket, localNameOf, refuseClient } from './sockets.ts'
 
-/** A connection costs about as much as this many datagrams. */
+/** Accepting a connection costs about as much of the poller's budget as this many datagrams. */
 const acceptCost = 8
 /** Each waiting client retries on its own, so further ones stay in the kernel's queue. */
 const joiningMax = 128
@@ -20,7 +20,7 @@ const retryMs = 100
 const { EAGAIN, ECONNABORTED } = constants.errno
 
 interface Connection {
-  /** When it was accepted, or a sweep last found new traffic. */
+  /** When the connection was accepted, or a sweep last found new traffic. */
   activeMs: number
   isJoined: boolean
   /** The bytes that the port's counts include. */
@@ -85,7 +85,10 @@ export class TcpPort implements OpenPort {
     }
   }
 
-  /** Without a free descriptor, the socket would stay readable and keep the event loop busy. */
+  /**
+   * Pauses accepting after an error. Without a free file descriptor, the socket would stay readable
+   * and keep the event loop busy.
+   */
   #resumeLater(): void {
     this.#pause()
     this.#deps.clock.after(retryMs, () => contain(unit, () => this.#resume()))
@@ -149,7 +152,7 @@ export class TcpPort implements OpenPort {
     }
   }
 
-  /** Returns whether there were any since the last call. */
+  /** Adds the connection's new bytes to the port's counts. Returns whether there were any. */
   #countBytes({ receivedBytes, sentBytes }: SocketSide, connection: Connection): boolean {
     const [received, sent] = [receivedBytes - connection.received, sentBytes - connection.sent]
     this.counts.bytes.in += received

@@ -1,6 +1,7 @@
 /**
- * Receives the datagrams of one published UDP port. Those from one client's address and port are a
- * flow, which the relay joins to an instance like a connection. What cannot go on is dropped.
+ * Receives the datagrams of one published UDP port. The datagrams from one client's address and
+ * port form a flow, which the relay joins to an instance like a connection. A datagram that cannot
+ * be forwarded is dropped.
  */
 import { contain } from '../../base/faults.ts'
 import { pieceBytesMax } from '../peer-streams.ts'
@@ -10,11 +11,17 @@ import type { PlannedPort } from './plan.ts'
 import { unit } from './poller.ts'
 import { closeSocket } from './sockets.ts'
 
-/** Longer than the usual intervals of keep-alive messages, which are made for NAT. */
+/**
+ * A flow's idle timeout exceeds the usual intervals of keep-alive messages, which are chosen for
+ * NAT.
+ */
 const flowIdleMs = 120_000
 /** A new flow costs about as much as this many datagrams. */
 const flowCost = 4
-/** New flows wait for the instance's node. These bound their number, and what each keeps. */
+/**
+ * A new flow waits for the instance's node. These limits bound the number of waiting flows, and
+ * what each of them buffers.
+ */
 const joiningMax = 512
 const earlyDatagramsMax = 32
 const earlyBytesMax = 64 * 1024

@@ -13,7 +13,10 @@ export interface UdpServersDeps {
   readonly onDropped: (reason: 'limit' | 'unavailable') => void
 }
 
-/** One read from another node can bring tens of thousands of small datagrams. */
+/**
+ * Limits the sends in one turn of the event loop, because one read from another node can bring tens
+ * of thousands of small datagrams.
+ */
 const sendsPerTurnMax = 1024
 
 export class UdpServers {
@@ -44,7 +47,7 @@ export class UdpServers {
     if (known !== undefined) return known
     const flows = new Set<Side>()
     this.#byInstance.set(instance, flows)
-    // The client's next datagram then begins a flow to the successor.
+    // Closing the flows makes each client's next datagram begin a flow to the next instance.
     instance.stopping.addEventListener('abort', () => {
       for (const flow of flows) flow.close()
     })
