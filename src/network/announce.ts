@@ -18,7 +18,7 @@ const method = new PeerMethod('app.names', {
 
 export function openAnnouncements(cluster: ClusterParts, networks: AppNetworks): AnnounceNames {
   const gather = method.share(cluster, ({ appId, names }) => {
-    // They become lines of hosts files.
+    // The names are validated, because they become lines of hosts files.
     const valid = names.flatMap(name => (name.includes(',') ? [] : (hostAliases.read(name) ?? [])))
     return void networks.announceNames(appId, valid)
   })

@@ -52,7 +52,10 @@ export class AppNetworks implements Disposable {
   readonly #deps: AppNetworksDeps
   /** The apps that have had an instance here, by id. */
   readonly #apps = new Map<string, LocalApp>()
-  /** The isolated apps with private ports, by id. Each holds the labels of its ports. */
+  /**
+   * The isolated apps with private ports, by id. Each value is the holder of that app's port labels
+   * in the firewall table.
+   */
   readonly #isolated = new Map<string, { allowFrom: readonly string[] }>()
   readonly #outdated = new Set<string>()
   #hosts = ''
@@ -86,12 +89,12 @@ export class AppNetworks implements Disposable {
       const route = after ?? before
       if (route !== undefined) this.#updateSoon([route.app.id])
     })
-    // Only its code tells whether a function is a web service.
+    // Whether a function is a web service is known only once its bundle is on this node.
     cluster.store.bundles.onStored(() => this.#updateSoon(this.#apps.keys()))
     cluster.problems.add(() => this.#warnings())
   }
 
-  /** Adds the network of its app to the spec of a start. */
+  /** Adds the app's network to the spec of a start. */
   async connect(spec: StartSpec): Promise<StartSpec> {
     const { config, exec, ports } = this.#deps
     if (spec.network === 'none') return spec
@@ -197,11 +200,14 @@ export class AppNetworks implements Disposable {
     return ports.listenFor(host, findService, port, findClient, group)
   }
 
-  /** Running processes follow the host's file, as they would if it were mounted itself. */
+  /**
+   * Rereads the host's /etc/hosts, so that running processes see its changes as they would if that
+   * file itself were mounted.
+   */
   #readHosts(): void {
     this.#hostsWatch ??= this.#watchHosts()
     const hosts = readOrEmpty(hostsOfHost)
-    // It is empty for a moment while an editor saves it.
+    // The file is empty for a moment while an editor saves it.
     if (hosts === this.#hosts || hosts === '') return
     this.#hosts = hosts
     this.#updateSoon(this.#apps.keys())
@@ -218,13 +224,16 @@ export class AppNetworks implements Disposable {
     try {
       return watch(hostsOfHost, { persistent: false }, onEvent).on('error', onEvent)
     } catch (cause) {
-      // Each start still reads the file.
+      // Without a watch, each start still reads the file.
       if (!isSystemError(cause)) throw cause
       return undefined
     }
   }
 
-  /** A change of an app is reported once for each function. It takes effect before its response. */
+  /**
+   * Batches updates, because a change of an app is reported once for each of its functions. The
+   * microtask runs before the response to the change is sent.
+   */
   #updateSoon(appIds: Iterable<string>): void {
     const isPlanned = this.#outdated.size > 0
     for (const appId of appIds) this.#outdated.add(appId)
@@ -270,7 +279,7 @@ export class AppNetworks implements Disposable {
     try {
       this.firewall.table()?.assign(holder, labels)
     } catch (cause) {
-      // The status reports the fault meanwhile.
+      // The status reports the fault until a retry succeeds.
       this.#retryLater()
       throw cause
     }

@@ -1,4 +1,7 @@
-/** The node's table on the host, which is created at its first use, and what it cannot close. */
+/**
+ * Owns the node's nftables table on the host, which is created at its first use, and reports what
+ * the firewall leaves open.
+ */
 import { randomBytes } from 'node:crypto'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
@@ -25,7 +28,7 @@ const containerWarnings = {
 type ContainerGap = keyof typeof containerWarnings
 
 export class Firewall implements Disposable {
-  /** That of a packet which the host has forwarded for a machine like itself. */
+  /** The TTL of a packet that the host has forwarded for a machine with the same default TTL. */
   readonly foreignTtl = defaultTtl() - 1
   readonly #deps: FirewallDeps
   /** The table, or the reason why this host can have none. */
@@ -44,7 +47,10 @@ export class Firewall implements Disposable {
     return typeof this.#opened === 'string' ? undefined : this.#opened.table
   }
 
-  /** False if the host allows none. After a shortage, the driver meets and reports it itself. */
+  /**
+   * False if the host allows no firewall. True if the host is only short of resources, because the
+   * driver then gets the same error and reports it.
+   */
   mayExist(): boolean {
     try {
       return this.table() !== undefined
@@ -63,7 +69,10 @@ export class Firewall implements Disposable {
     return { [Symbol.dispose]: () => void this.#containerGaps.delete(gap) }
   }
 
-  /** A failure is tried again, because the operator may have loaded the modules since. */
+  /**
+   * Returns why the host allows no `PortGate`, or undefined. A failure is not cached, because the
+   * operator may load the kernel modules later.
+   */
   whyNoGate(): string | undefined {
     if (this.#allowsGate || !this.mayExist()) return undefined
     const reason = whyNoGate()

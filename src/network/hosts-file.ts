@@ -14,7 +14,10 @@ const mark = ' # fnd'
 /** A container can write its own file, and must not make fnd read a huge one. */
 const containerBytesMax = 64 * 1024
 
-/** `addresses` is by name. Other lines lose these names, because resolvers return every match. */
+/**
+ * Adds a line for each name in `addresses`, and removes these names from the other lines, because
+ * resolvers return every match.
+ */
 export function withNames(text: string, addresses: ReadonlyMap<string, string>): string {
   const lines = text === '' ? [] : text.replace(/\n$/, '').split('\n')
   const others = lines.flatMap(line => {

@@ -18,7 +18,7 @@ export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'isOpen'> {
   readonly appId: string
   readonly table: Table<HostSet>
   readonly foreignTtl: number
-  /** Where the hosts file of its processes is written. */
+  /** The path of the hosts file for the app's processes. */
   readonly hostsFile: string
   readonly onEmpty: () => void
   readonly onFailure: () => void
@@ -42,12 +42,12 @@ interface LocalContainer {
   readonly ports: NamedPorts
   readonly instanceOf: string | undefined
   resolver?: Disposable
-  /** What its hosts file has. A retry for one container then costs nothing for the others. */
+  /** The names in the container's hosts file. A retry for one container thus skips the others. */
   written?: readonly ServiceName[] | undefined
 }
 
 export class LocalApp implements Disposable {
-  /** Why names do not work for some of its instances. The next update tries again. */
+  /** Why service names do not work for some of the app's instances. The next update tries again. */
   failure: string | undefined
   readonly #deps: LocalAppDeps
   readonly #label: number

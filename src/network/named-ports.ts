@@ -16,9 +16,12 @@ export interface NamedPort {
 }
 
 export interface ServiceName extends Pick<NamedPort, 'name' | 'host'> {
-  /** These are opened in advance. */
+  /** The ports that are opened in advance. */
   readonly ports: readonly Pick<NamedPort, 'port' | 'protocol'>[]
-  /** The id of its function or group, if that has `any-port`. Other ports are opened on demand. */
+  /**
+   * The id of the name's function or replica group, if that has `any-port`. Ports that are not in
+   * `ports` are then opened on demand.
+   */
   readonly anyPortOf?: string | undefined
 }
 
@@ -28,7 +31,7 @@ export interface NamedPortsDeps {
   /** Opens a free port at the address of the name. */
   readonly listen: (port: NamedPort) => PortListener
   readonly isOpen: (target: { fnId: string; port: number }) => Promise<boolean>
-  /** Runs a function in the network. */
+  /** Runs a function in the network namespace. */
   readonly enter: <T>(run: () => T) => T
   /** Runs a step, and reports its `FndError` or system error. */
   readonly attempt: (step: () => void) => void
@@ -55,13 +58,16 @@ interface OpenPort {
  * after this time removes them.
  */
 const lingerMs = 600_000
-/** Each takes a descriptor, and a server may choose a new port for every transfer. */
+/**
+ * Limits the ports that are opened on demand. Each takes a file descriptor, and a server may choose
+ * a new port for every transfer.
+ */
 const onDemandMax = 256
 
 export class NamedPorts implements Disposable {
   readonly #deps: NamedPortsDeps
   readonly #open = new Map<string, OpenPort>()
-  /** The keys of those that were opened on demand, the least recently used first. */
+  /** The keys of the ports that were opened on demand, the least recently used first. */
   readonly #onDemand = new Set<string>()
   /** The names with `any-port`, by address. */
   #gated = new Map<string, ServiceName>()
@@ -97,7 +103,10 @@ export class NamedPorts implements Disposable {
     }
   }
 
-  /** Follows `update`. Without it, the declared ports work. Throws `FndError` or a system error. */
+  /**
+   * Call this after `update`. Without the gate, only the declared ports work. Throws `FndError` or
+   * a system error.
+   */
   updateGate(): void {
     try {
       if (this.#gated.size > 0)

@@ -7,12 +7,12 @@ import type { Redirect } from './rulesets.ts'
 
 export interface OpenedTable<SetName extends string> {
   readonly table: Table<SetName>
-  /** Set if the table only filters. */
+  /** Set if the table only filters, and cannot redirect service names. */
   readonly whyNoNames?: string | undefined
 }
 
 const { EMFILE, ENFILE, ENOBUFS, ENOMEM, EPERM } = constants.errno
-/** These pass, so they must not turn the firewall off for good. */
+/** These errors are temporary, so they must not turn the firewall off for good. */
 const shortages = [EMFILE, ENFILE, ENOBUFS, ENOMEM]
 
 /** Throws `SyscallError` if the host is short of resources, or refuses even the filter. */

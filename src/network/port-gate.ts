@@ -13,7 +13,7 @@ export class PortGate implements Disposable {
   readonly #table: Table<'gated'>
   readonly #resources: DisposableStack
 
-  /** Creates it in the calling thread's network namespace. Throws `SyscallError`. */
+  /** Creates the gate in the calling thread's network namespace. Throws `SyscallError`. */
   constructor(admits: (destination: Address) => Promise<boolean>) {
     const decide = async ({ destination, release }: QueuedPacket) => {
       let isAdmitted = false
@@ -30,7 +30,7 @@ export class PortGate implements Disposable {
     this.#resources = resources.move()
   }
 
-  /** Sets the addresses to which it applies. Throws `SyscallError`. */
+  /** Sets the addresses to which the gate applies. Throws `SyscallError`. */
   update(hosts: Iterable<string>): void {
     this.#table.assign(
       this,
@@ -43,7 +43,7 @@ export class PortGate implements Disposable {
   }
 }
 
-/** Kernels are built with either module, or with both. */
+/** Tries both queue modules, because a kernel may have only one of them. */
 function openGateTable(queue: number): Table<'gated'> {
   try {
     return new Table(gateTable(queue, 'xt_NFQUEUE'))

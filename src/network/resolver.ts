@@ -18,11 +18,14 @@ const headerBytes = 12
 const nameBytesMax = 255
 const typeA = 1
 const codes = { ok: 0, failure: 2, noSuchName: 3 }
-/** A response to a recursive query. */
+/** The header flags of a response to a recursive query. */
 const responseFlags = 0x8180
-/** The name of the question, type A, class IN, 10 s to live, and four bytes of data. */
+/**
+ * The start of an answer record: a pointer to the question's name, type A, class IN, a TTL of 10 s,
+ * and a data length of four bytes.
+ */
 const recordHead = Uint8Array.of(0xc0, headerBytes, 0, typeA, 0, 1, 0, 0, 0, 10, 0, 4)
-/** So many fit into 512 bytes beside the longest name. */
+/** This many records fit into a response of 512 bytes beside the longest name. */
 const recordsMax = 15
 /** Further queries are dropped, and clients repeat them. */
 const pendingMax = 64
@@ -44,7 +47,8 @@ export function openResolver(own: NameSources['own']): Disposable {
         pending -= 1
       }
     })
-  // A client that has left causes an error, and an adopted container may have the port itself.
+  // Errors are ignored: a client that has left causes one, and a process in an adopted container
+  // may have bound the port itself.
   const socket = { data, error: () => undefined }
   const opened = Promise.try(() => Bun.udpSocket({ ...dockerResolver, socket })).catch(
     ignoreSystemError,
@@ -56,7 +60,7 @@ function ignoreSystemError(cause: unknown): undefined {
   if (!isSystemError(cause)) throw cause
 }
 
-/** Undefined unless it is a standard query with one question. */
+/** Returns undefined unless `query` is a standard query with one question. */
 export async function respondTo(query: Buffer, sources: NameSources): Promise<Buffer | undefined> {
   if (query.length < headerBytes || query.readUInt8(2) >> 3 !== 0 || query.readUInt16BE(4) !== 1)
     return undefined
@@ -66,7 +70,7 @@ export async function respondTo(query: Buffer, sources: NameSources): Promise<Bu
     labels.push(query.toString('latin1', at + 1, at + 1 + length))
     at += 1 + length
   }
-  // The name's final zero, the type and the class.
+  // The question ends with the name's final zero, the type and the class.
   const end = at + 5
   if (end > query.length || at - headerBytes >= nameBytesMax) return undefined
   const head = Buffer.from(query.subarray(0, end)).fill(0, 6, headerBytes)

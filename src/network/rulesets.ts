@@ -61,10 +61,14 @@ export type NameSet = keyof typeof nameSets
 export type HostSet = keyof typeof hostSets
 export type ContainerSet = keyof typeof containerSets
 
-/** A program needs CAP_NET_ADMIN to give its packets a priority above 6. */
+/**
+ * Marks a packet's priority as a label. A program needs CAP_NET_ADMIN to set a priority above 6.
+ */
 const labelBit = 0x8000_0000
 
-/** Nodes on one machine read each other's labels, so no release may change these. */
+/**
+ * Nodes on one machine read each other's labels, so no release may change how they are computed.
+ */
 export function labelOf(appId: string, what: 'instances' | 'private ports'): number {
   return (createHash('sha256').update(`${appId}/${what}`).digest().readUInt32BE(0) | labelBit) >>> 0
 }
@@ -88,7 +92,7 @@ const goesToBridge = equals(
 )
 const labelByAddress = setFromMap(targets.priority, 'address_labels', destination)
 
-/** Connection tracking and NAT run between these. */
+/** Connection tracking and NAT run between the hooks `earlyOutput` and `lateOutput`. */
 const earlyOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -350 }
 const lateOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -5 }
 const natOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -100, type: 'nat' } as const
@@ -100,7 +104,7 @@ const natOutput = { number: nft.NF_INET_LOCAL_OUT, priority: -100, type: 'nat' }
 export type Redirect = 'rewrite' | 'nat' | 'none'
 
 interface RedirectRules {
-  /** These see the packets of a client, and `responses` those of a listener. */
+  /** `requests` match the packets of a client, and `responses` those of a listener. */
   readonly requests: readonly Rule[]
   readonly responses: readonly Rule[]
   readonly chains: TableDefinition['chains']
@@ -132,7 +136,10 @@ function redirectRules(redirect: Redirect): RedirectRules {
 /** fnd gives this mark to a queued packet whose port is closed. */
 export const refusedMark = 0x666e_6400
 
-/** Its chains run before those that redirect, so fnd can add a redirect while a packet waits. */
+/**
+ * The gate's chains run before those that redirect, so fnd can add a redirect while a packet waits
+ * in the queue.
+ */
 export function gateTable(queue: number, module: QueueModule): TableDefinition<'gated'> {
   const isGated = [isIpv4, isSyn, isIn('gated', destination)]
   const before = (steps: number) => ({ ...earlyOutput, priority: earlyOutput.priority - steps })
@@ -150,7 +157,10 @@ export function gateTable(queue: number, module: QueueModule): TableDefinition<'
 
 const refuse: ChainDefinition = { rules: [[isTcp, resetConnection], [drop]] }
 
-/** `foreignTtl` tells a container that a packet from the host is not from one of its users. */
+/**
+ * A SYN from another app's process gets the TTL `foreignTtl`, which containers refuse. A container
+ * cannot see the sender's uid.
+ */
 export function hostTable(
   name: string,
   foreignTtl: number,

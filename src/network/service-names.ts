@@ -16,9 +16,12 @@ import { nameAddressOf } from './name-address.ts'
 import type { ServiceName } from './named-ports.ts'
 import type { TakenNames } from './taken-names.ts'
 
-/** A start waits this long for code, and then for DNS. What comes later still takes effect. */
+/**
+ * A start waits this long for the code of the app's functions, and then as long for DNS. A result
+ * that arrives later still takes effect.
+ */
 const waitMsMax = 2000
-/** Each request of a deploy announces its names again. Those of a failed deploy expire. */
+/** Announced names expire, in case their deploy fails. Each request of a deploy renews them. */
 const announcedMsMax = 3_600_000
 
 type Ports = Pick<ServiceName, 'ports' | 'anyPortOf'>
@@ -36,7 +39,10 @@ function portsOfGroup({ id, tcpPorts, opensAnyPort }: NamedGroup): Ports {
   return opensAnyPort ? { ports, anyPortOf: id } : { ports }
 }
 
-/** Servers tell their clients this name. The list is empty for one such as `localhost`. */
+/**
+ * Returns the instances' host name, which servers advertise to their clients. The list is empty for
+ * an unusable name such as `localhost`.
+ */
 function hostNamesOf(fn: FnRoute['fn']): readonly string[] {
   return hostAliases.read(instanceHostNameOf(fn) ?? '') ?? []
 }
@@ -58,7 +64,10 @@ export class ServiceNames {
     this.#taken = taken
   }
 
-  /** By name, alias and host name. Of two whose names differ only in case, the older one has it. */
+  /**
+   * Returns the app's services by name, alias and host name. If the names of two services differ
+   * only in case, the older service gets the name.
+   */
   servicesOf(appId: string): Map<string, FnRoute> {
     const isWeb = (route: FnRoute) =>
       this.#specs.isService(route) && this.#specs.takesRequests(route)
@@ -78,7 +87,7 @@ export class ServiceNames {
     for (const route of routes.toReversed()) {
       for (const name of hostNamesOf(route.fn)) if (!services.has(name)) services.set(name, route)
     }
-    // Only a host name can be among these, and a group's name comes before that.
+    // Only a service's host name can equal the name of a replica group, and the group wins.
     for (const { name } of this.groupsOf(appId)) services.delete(name)
     return services
   }
@@ -112,7 +121,10 @@ export class ServiceNames {
     for (const id of this.#announced.keys()) this.forgetAnnounced(id)
   }
 
-  /** Forgets those that have expired or are stored, so that a name goes with its service. */
+  /**
+   * Forgets the announced names that have expired or are now stored, so that deleting a service
+   * also removes its name.
+   */
   forgetAnnounced(appId: string): void {
     const announced = this.#announced.get(appId)
     if (announced === undefined) return
@@ -138,7 +150,7 @@ export class ServiceNames {
   async settle({ appId, isService }: FnSpec): Promise<void> {
     const waitFor = (all: readonly Promise<unknown>[]) =>
       all.length > 0 && withTimeout(this.#cluster.clock, Promise.all(all), waitMsMax)
-    // Only its code tells whether a function is a web service.
+    // Whether a function is a web service is known only once its bundle is on this node.
     const siblings = isService ? this.#cluster.store.routes.fnsOfApp(appId) : []
     const missing = siblings.filter(route => !this.#specs.isLocal(route))
     await waitFor(missing.map(route => this.#specs.fetch(route).catch(ignoreOperational)))

@@ -21,7 +21,7 @@ const isNodeNetwork = is.object({
     names: is.optional(is.text),
   }),
   whyNoAnyPort: is.optional(is.text),
-  /** Those of the names that mean something else there. */
+  /** The queried names that already mean something else on the node. */
   taken: is.array(is.text),
 })
 

@@ -37,7 +37,10 @@ export class TakenNames {
   readonly #path: string
   /** `taken` or `free`, by name. */
   readonly #results: Map<string, string>
-  /** A name without a response counts as free for now, since a host may have no DNS at all. */
+  /**
+   * When each name was last looked up. A name without a response counts as free for now, since a
+   * host may have no DNS at all.
+   */
   readonly #askedMs = new Map<string, number>()
   readonly #lookups = new Map<string, Promise<void>>()
 
