@@ -14,9 +14,9 @@ import { ownStatusOf, reportedExceptionOf } from './call-error.ts'
 
 /** Asks for a call to run on one instance, if that still exists. */
 export interface Pin {
-  /** `visit` waits for a slot. So does `open`, which starts a `session`, whose calls do not. */
+  /** `visit` waits for a slot. So does `open`, which starts a session. `session` does not wait. */
   readonly kind: 'visit' | 'open' | 'session'
-  /** 0 and `''` if any will do. */
+  /** `node` is 0 and `instance` is `''` if any node or instance will do. */
   readonly node: number
   readonly instance: string
 }
@@ -54,7 +54,7 @@ export interface CallRequest {
   onFailure(call: FinishedCall, error: FndError): void
   /** The call is queued, and can be withdrawn until it gets a slot. */
   onQueued?(call: ActiveCall): void
-  /** The call got a slot, which is held for it until it calls `then`. */
+  /** Called when the call gets a slot. The slot is held until the request invokes `then`. */
   confirm?(then: () => void): void
   /** The call is about to start. Returning false fails it as `call-moved`. */
   tryStart?(call: ActiveCall): boolean
@@ -87,24 +87,24 @@ export interface RunningInstance {
   readonly name: string
   readonly spec: FnSpec
   readonly starting: AbortController
-  /** Set when it is ready. */
+  /** Set when the instance is ready. */
   instance: Instance | null
-  /** Set when it takes calls, which may be earlier. */
+  /** Set when the instance takes calls, which may be before it is ready. */
   client: Exchanger | null
-  /** Set while it listens, but has not responded to this request, which checks its start. */
+  /** Set while the instance listens, but has not responded to the request that checks its start. */
   unanswered?: { readonly request: string; readonly isReported: boolean } | undefined
   readonly startedMs: number
   readyMs: number
-  /** When it last completed a response. */
+  /** When the instance last completed a response. */
   servedMs?: number
   /** The instance takes no more calls, and is stopped after its last one. */
   isUnfit: boolean
   isStopping: boolean
   /** See `StartSpec.onCompleted`. */
   hasCompleted?: boolean
-  /** From the request to pause until it runs again. */
+  /** True from the request to pause until the instance runs again. */
   isPaused: boolean
-  /** Calls whose connections it closed without a complete response. */
+  /** The number of calls whose connections the instance closed without a complete response. */
   brokenCalls: number
   /** A call timed out while the event loop was blocked and the instance had other calls too. */
   hasBlockedSeveral: boolean
@@ -132,40 +132,43 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   readonly request: CallRequest
   /** `open` once the function has accepted the handshake; from then on it has no deadline. */
   webSocket: 'none' | 'requested' | 'open' = 'none'
-  /** The pool counts it as a call that may never end. */
+  /** Whether the pool counts the call as one that may never end. */
   isStream = false
-  /** Its deadline moves on while bytes flow. Nobody would end a queued call by disconnecting. */
+  /**
+   * Whether the deadline is extended while bytes flow. False for a queued call, which has no client
+   * that would end it by disconnecting.
+   */
   isOpenEnded: boolean
   /** The caller disconnected. */
   isAbandoned = false
-  /** Its deadline has passed. It may still get a response; see `#isLeftRunning`. */
+  /** The deadline has passed. The call may still get a response; see `#isLeftRunning`. */
   isOverdue = false
-  /** Why fnd stops its instance without waiting for it. */
+  /** Why fnd stops the call's instance without waiting for the call. */
   interruption: string | undefined
   /** Whether the runner listens to the caller's signal. */
   isWatched = false
-  /** Infinite until it has a slot. */
+  /** Infinite until the call has a slot. */
   deadlineMs = Number.POSITIVE_INFINITY
   /** Index in the runner's `CallList`; -1 when not listed. */
   position = -1
   /** When the response head arrived or the call failed; 0 until then. */
   respondedMs = 0
-  /** The function's own status; 0 until it has responded. */
+  /** The function's own status; 0 until the function has responded. */
   status = 0
-  /** What its FDK says that it threw. Callers must not see it. */
+  /** The exception that the function's FDK has reported. Callers must not see it. */
   exception: string | undefined
-  /** How the instance that it waited for failed to start, with the last of its output. */
+  /** Why the instance that the call waited for failed to start, with the end of its output. */
   startFailure: string | undefined
   /** Replaces the request's trace context. An observer sets it when the call is placed. */
   trace: TraceHeaders | undefined
-  /** The instance on which it holds a slot; 0 for none. `running` follows when it starts. */
+  /** The instance on which the call holds a slot; 0 for none. `running` is set at its start. */
   slot: InstanceId = 0
-  /** Its request has taken the response or the error. */
+  /** The request's `onResponse` or `onFailure` has returned. */
   isAnswered = false
-  /** It met a bug, and is ignored from then on. */
+  /** The call met a bug, and is ignored from then on. */
   isDropped = false
   running: RunningInstance | null = null
-  /** 0 until it is done. */
+  /** 0 until the call is done. */
   outcome: CallOutcome = 0
   /** Set while an exchange is under way. */
   exchange: Exchange | null = null
@@ -207,9 +210,10 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   }
 
   /**
-   * An attempt's successor waits until its code has stopped, and closing the connection would leave
-   * the instance's exit as the only proof of that. A web service holds files and sessions, so fnd
-   * waits for its response instead.
+   * Whether the connection stays open after a timeout or a cancellation. The next attempt of a
+   * queued call waits until the code of this one has stopped, and with a closed connection only the
+   * instance's exit would prove that. A web service holds files and sessions, so fnd waits for its
+   * response instead of stopping it.
    */
   get #isLeftRunning(): boolean {
     const isService = this.running?.instance?.recheck !== undefined

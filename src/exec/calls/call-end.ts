@@ -16,7 +16,7 @@ import { nodeMemoryReason } from './interruption.ts'
 export type SharedFault = 'crash' | 'block'
 
 export interface CallEnd {
-  /** Set if its instance failed with other calls too, so that any of them may be the cause. */
+  /** Set if the instance failed with other calls too, so that any of them may be the cause. */
   readonly sharedFault?: SharedFault
 }
 
@@ -31,7 +31,7 @@ export async function errorOfFailure(call: ActiveCall, code: ErrorCode): Promise
   const exited = call.running?.instance?.exited.catch(() => undefined)
   const hasDied = code === 'function-died'
   const exit = hasDied ? await withTimeout(systemClock, exited, exitStatusWaitMs) : undefined
-  // The kernel may have killed it before fnd saw the shortage.
+  // The kernel may have killed the instance before fnd noticed the memory shortage.
   if (exit?.nodeMemory !== undefined) call.interruption ??= nodeMemoryReason
   if (call.interruption !== undefined && hasDied) {
     return new FndError(code, { detail: `fnd interrupted the call, because ${call.interruption}` })

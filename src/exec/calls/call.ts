@@ -39,7 +39,7 @@ export interface Phases {
 
 export class CallTimeline {
   readonly arrivedMs: number
-  /** How long it had waited when it arrived: in the durable queue, or on other nodes. */
+  /** How long the call had already waited on arrival: in the durable queue, or on other nodes. */
   readonly earlierWaitMs: number
   /** The part of the queueing time in which the call's instance was starting. */
   #coldMs = 0

@@ -21,15 +21,16 @@ export function markInterrupted(
     // A call that is over its time limit has already failed by itself.
     if (running === null || call.isOverdue || call.interruption !== undefined) continue
     call.interruption = reason
-    // Streams always end in this way, and there may be thousands.
+    // Streams always end by interruption, and there may be thousands, so they get no event.
     if (isStreaming(call)) continue
     observer.event({ kind: 'interrupted', instanceId: running.name, spec, callId, reason })
   }
 }
 
 /**
- * All other calls of a function wait for these. So streams and long polls get hardly any time, and
- * queued calls, which can run again, get only the stop timeout.
+ * Waits for the running calls of instances that must stop for their volume. All other calls of the
+ * function wait meanwhile. So streams and long polls get hardly any time, and queued calls, which
+ * can run again, get only the stop timeout.
  */
 export async function waitBeforeEviction(calls: () => readonly ActiveCall[]): Promise<void> {
   const spec = calls()[0]?.spec

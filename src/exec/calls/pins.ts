@@ -6,8 +6,8 @@ import type { ActiveCall, RunningInstance } from './active-call.ts'
 /** How long a replaced instance keeps its sessions, so that those under way can finish a step. */
 const holdMs = 10_000
 /**
- * The calls of sessions may exceed `concurrency` by this many. If they waited, the long polls that
- * fill the instance would wait for them in turn.
+ * The calls of sessions may exceed `concurrency` by this many. Waiting for a slot could deadlock,
+ * because the long polls that fill the instance wait for those calls.
  */
 const overbookedMax = 1000
 /** A long poll lasts until the server's next ping, by default 25 s. */
@@ -30,7 +30,7 @@ interface Pinned {
   readonly waiting: Set<ActiveCall>
   /** The running requests of sessions, without WebSockets. */
   readonly polls: Set<ActiveCall>
-  /** 0 while it is not held. */
+  /** Until when the instance is kept for its sessions; 0 while it is not held. */
   heldUntilMs: number
 }
 
@@ -78,7 +78,7 @@ export class Pins {
     if (kind === 'open' || renews) this.#hold(pinned, nowMs + holdMs, nowMs)
   }
 
-  /** Passes the slot of any finished call on, before the calls that could run anywhere get it. */
+  /** Offers the slot of a finished call to a pinned call, before unpinned calls can get it. */
   releasing(call: ActiveCall, running: RunningInstance, nowMs: number): void {
     const pinned = this.#byName.size === 0 ? undefined : this.#byName.get(running.name)
     if (pinned === undefined) return
@@ -88,7 +88,7 @@ export class Pins {
     if (this.#acquire(pinned, next, 1, nowMs) === 'assigned') pinned.waiting.delete(next)
   }
 
-  /** The runner places the waiting calls again. */
+  /** Clears the queues for a repair of the pool, which places the waiting calls again. */
   forgetWaiting(): void {
     for (const { waiting } of this.#byName.values()) waiting.clear()
   }
@@ -104,7 +104,7 @@ export class Pins {
       const isEnding = isDraining || running.isUnfit
       if (!isRetired && !isEnding && polls.size > 0) this.#hold(pinned, nowMs + holdMs, nowMs)
       else if (heldUntilMs > 0 && (isEnding || heldUntilMs <= nowMs)) this.#hold(pinned, 0, nowMs)
-      // Their clients then open new sessions.
+      // Aborting the long polls makes their clients open new sessions.
       if (pinned.heldUntilMs === 0) for (const poll of polls) poll.exchange?.abort('aborted')
       if (!this.#deps.isRunning(running)) this.#byName.delete(name)
       for (const call of waiting) if (this.#retry(pinned, call, nowMs)) waiting.delete(call)

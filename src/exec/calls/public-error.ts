@@ -11,11 +11,11 @@ const confidentialCodes: readonly ErrorCode[] = [
   'container-refused',
   'secret-unreadable',
   'credentials-unreadable',
-  // This one names nodes and paths.
+  // The detail of this error names nodes and paths.
   'volume-unavailable',
 ]
 
-/** The fixed texts that precede those details, in this and in earlier releases. */
+/** The fixed texts that precede confidential details, in this and in earlier releases. */
 const openings: readonly string[] = [
   ...confidentialCodes.map(code => errorTable[code].message),
   ...Object.values(serviceStartMessages),
@@ -35,7 +35,7 @@ export function publicErrorOf(error: FndError): FndError {
   return new FndError(code, { message, ...(retryAfterS !== undefined && { retryAfterS }) })
 }
 
-/** The same for the attempt of a queued call, whose error is stored as text without a code. */
+/** Like `publicErrorOf`, for the attempt of a queued call, whose stored error has no code. */
 export function publicAttemptError(message: string): string {
   // The rest names the destination, whose URL may be a credential, and then the call's own error.
   if (message.startsWith('Not forwarded to ')) return 'Not forwarded to its destination'

@@ -23,7 +23,7 @@ export class Streams {
     this.#pool.countStream(call.running.id, 1)
   }
 
-  /** Moves the call's deadline: on while bytes flow, and to now for a WebSocket that must close. */
+  /** Extends the deadline while bytes flow, and expires it for a WebSocket that must close. */
   check(call: ActiveCall, nowMs: number): void {
     const { running, exchange, spec } = call
     if (running === null) return
