@@ -22,27 +22,27 @@ import { syscall } from '../../linux/syscall.ts'
 
 const changes =
   IN_MODIFY | IN_ATTRIB | IN_MOVE | IN_CREATE | IN_DELETE | IN_DELETE_SELF | IN_MOVE_SELF
-/** Added, because `|` would make the highest bit a sign. */
+/** The flags are added, because `|` would treat the highest bit as a sign. */
 const options = IN_ONLYDIR + IN_DONT_FOLLOW + IN_ONESHOT
 const eventBytes = 16
 const overflowId = -1
 const watchesPerTurn = 200
 
 export interface Watcher {
-  /** Its watches have been removed. */
+  /** Called at the first change, after the watcher's watches have been removed. */
   onChange(): void
 }
 
 export class DirectoryWatches implements Disposable {
   readonly #watchers = new Map<number, Watcher>()
   readonly #ids = new Map<Watcher, number[]>()
-  /** The rest is left to the other programs of the same user. */
+  /** A quarter of the kernel's limit. The rest is left to the other programs of the same user. */
   readonly #watchesMax = Number(readOrEmpty('/proc/sys/fs/inotify/max_user_watches')) / 4
   #fd = -1
   #cancelWait: (() => void) | undefined
   #isClosed = false
 
-  /** `has` then tells whether it succeeded. The kernel may refuse, or a directory may be gone. */
+  /** Watches `paths`. Check `has` afterwards: the kernel may refuse, or a directory may be gone. */
   async add(watcher: Watcher, paths: readonly Uint8Array[]): Promise<void> {
     this.remove(watcher)
     if (this.#watchers.size + paths.length > this.#watchesMax || !this.#open()) return

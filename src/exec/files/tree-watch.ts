@@ -8,7 +8,7 @@
 import type { DirectoryWatches, Watcher } from './directory-watches.ts'
 
 export interface TreeListing {
-  /** Each after its parent. */
+  /** The directories of the tree, each after its parent. */
   readonly dirs: readonly string[]
   /** The time of the last change to a file. */
   readonly changedMs: number
@@ -33,7 +33,7 @@ export class TreeWatch implements Watcher, Disposable {
     this.onChange = onChange
   }
 
-  /** Whether the result of the last scan still holds. If so, `onChange` reports the end of that. */
+  /** Whether the result of the last scan still holds. If so, `onChange` reports the next change. */
   get isUnchanged(): boolean {
     return this.#isConfirmed && this.#watches.has(this)
   }

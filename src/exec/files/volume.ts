@@ -6,9 +6,9 @@ export interface VolumeSpec {
   readonly name: string
   readonly paths: readonly string[]
   readonly mounts?: readonly PlacedMount[]
-  /** The name of the function. Several may share the volume. */
+  /** The name of the function that mounts the volume. Several functions may share one. */
   readonly user: string
-  /** A user's specs may have the volume at the same time only if they are of one version. */
+  /** Specs of one function may mount the volume at the same time only if this value is equal. */
   readonly version: string
 }
 
@@ -18,7 +18,7 @@ export interface VolumeWriter {
   /** Set by the gate before it stops the writer. */
   stopReason?: string | undefined
   stop(graceMs: number): Promise<void>
-  /** Resolves when it stands still. Disposing of the result lets it go on. */
+  /** Resolves when the writer is paused. Disposing of the result resumes it. */
   freeze(): Promise<AsyncDisposable>
 }
 
