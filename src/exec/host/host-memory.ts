@@ -13,8 +13,8 @@ const mib = 2 ** 20
 /** ZFS has a cache of its own. It shrinks on demand, but the kernel reports it as used. */
 const zfsCachePath = '/proc/spl/kstat/zfs/arcstats'
 /**
- * Version 1 does not tell cached directory entries from the kernel memory that processes need.
- * What exceeds this share of the limit is taken to be cache.
+ * Cgroup v1 does not distinguish cached directory entries from the kernel memory that processes
+ * need. Kernel memory beyond this share of the limit is taken to be cache.
  */
 const kernelShareMax = 1 / 16
 

@@ -37,7 +37,7 @@ export class HostNode {
     return found
   }
 
-  /** The last known version, for load reports. Reading it keeps it current. */
+  /** The last known version, for load reports. A read refreshes it in the background when due. */
   get version(): string | undefined {
     if (performance.now() - this.#checkedMs > recheckMs) {
       this.#checkedMs = performance.now()

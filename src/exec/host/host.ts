@@ -8,7 +8,7 @@ export function openFilesHardMax(): number {
   return hardLimit('Max open files')
 }
 
-/** The corresponding limit on the processes of one user. */
+/** fnd's own hard limit on the processes of one user. */
 export function processesHardMax(): number {
   return hardLimit('Max processes')
 }
