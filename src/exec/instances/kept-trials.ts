@@ -5,7 +5,7 @@
 import { contain } from '../../base/faults.ts'
 import type { FnSpec, Instance } from '../driver.ts'
 
-/** The pool does not count their memory, so they are few, and are not kept for long. */
+/** The pool does not count the memory of kept containers, so their time and number are limited. */
 const keptMs = 10_000
 const keptMax = 4
 
@@ -15,7 +15,7 @@ interface Kept {
   readonly timer: ReturnType<typeof setTimeout>
 }
 
-/** What is left at the end goes with the Docker driver, which removes all of its containers. */
+/** Containers that are left at shutdown are removed by the Docker driver, with all its others. */
 export class KeptTrials {
   /** By the key of the spec. */
   readonly #all = new Map<string, Kept>()

@@ -27,7 +27,7 @@ import { failureGraceMsOf, Stops } from './stops.ts'
 
 export interface LifecycleOptions extends ExchangeLimits {
   readonly order?: () => Pick<StartOrder, 'serverAwaitedBy' | 'waitForClients'>
-  /** Whether its containers go on running, because fnd stops only for an upgrade. */
+  /** Whether the spec's containers keep running, because fnd stops only for an upgrade. */
   readonly staysRunning?: (spec: FnSpec) => boolean
   /** Waits for the requests that an instance has got through its private ports. */
   readonly finishRequests?: (spec: FnSpec, tcp: TcpPorts, overdue: AbortSignal) => Promise<void>
@@ -170,7 +170,8 @@ export class InstanceLifecycle {
           isUnready = true
           fetching(true)
         },
-        // Not after a failure: the pool would start another instance before it learns of that.
+        // Not called after a failure, so that the pool starts no other instance before it learns of
+        // the failure.
         onPrepared() {
           clearTimeout(timer)
           if (isLong) fetching(false)
@@ -184,9 +185,9 @@ export class InstanceLifecycle {
   }
 
   /**
-   * A page may call its own service, and so wait for the start that waits for the page. Therefore
-   * the only instance takes calls once one has arrived during its start. It still counts as
-   * starting, and fails unless it passes the check.
+   * The page that the start check requests may call its own service, which would deadlock with the
+   * start. So if no other instance is ready, this one takes calls once a call has arrived during
+   * its start. The instance still counts as starting, and fails unless it passes the check.
    */
   #onUnanswered(running: RunningInstance, check: UnansweredCheck | undefined): void {
     const wasReported = running.unanswered?.isReported
@@ -311,7 +312,7 @@ export class InstanceLifecycle {
     return true
   }
 
-  /** Like `stop`, but a server outlasts its clients, and a container may outlast fnd. */
+  /** Like `stop`, but a server waits for its clients, and a container may survive an upgrade. */
   async stopInOrder(id: InstanceId, why: string, spec?: FnSpec): Promise<void> {
     const running = this.running.get(id)
     if (running === undefined) return

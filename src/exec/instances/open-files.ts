@@ -14,12 +14,12 @@ const baseConcurrency = 100
 const filesPerCall = 3.5
 /** Elasticsearch does not start with fewer than 65,535, and MongoDB asks for 64,000. */
 const databaseFiles = 65_536
-/** A full instance accepts no connection, so the symptom is a call without a response. */
+/** An instance at its limit accepts no connection, so a call that takes this long is suspect. */
 const suspectMs = 1000
 
-/** What the limit of an instance follows from. */
+/** The facts that determine an instance's limit of open files. */
 export interface FileUse {
-  /** Calls that it takes at a time. */
+  /** Calls that the instance takes at a time. */
   readonly concurrency?: number | undefined
   readonly isDatabase?: boolean | undefined
 }
@@ -51,7 +51,7 @@ export class OpenFilesWatch {
     this.#observer = observer
   }
 
-  /** Reports each instance once. Counting is slow, so a call causes it only once, too. */
+  /** Reports each instance once. Counting files is slow, so a call triggers at most one count. */
   check(calls: readonly ActiveCall[], nowMs: number): void {
     const sinceMs = nowMs - this.#checkedMs
     this.#checkedMs = nowMs

@@ -21,7 +21,7 @@ export function nodeMemoryError(reason: string): FndError {
   return new FndError('init-failed', { detail: reason, failure })
 }
 
-/** The rest of its app may still run. */
+/** The error for a call to a function that is stopped or finished. Its app may still run. */
 export function stoppedError({ isService, staticSite, isFinished }: FnSpec): FndError {
   if (isFinished) return new FndError('fn-stopped', { message: 'The service has finished' })
   const noun = nounOf({ isService, isStatic: Boolean(staticSite) })

@@ -18,7 +18,7 @@ import { chooseToHurry } from '../pool/eviction.ts'
 export const shortGraceMs = 500
 /** The most that instances get after fnd's own drain timeout. systemd allows for this much. */
 export const lastGraceMsMax = 10_000
-/** As on Cloudflare. A longer stop timeout extends it. */
+/** The time for `waitUntil` work, as on Cloudflare. A longer stop timeout extends it. */
 const backgroundMsMin = 30_000
 const backgroundPollMs = 20
 /** A timer may fire slightly early. */
@@ -38,7 +38,7 @@ export interface StopRequest {
   readonly onCutOff: (cutOff: CutOff) => void
 }
 
-/** The time to stop for a process that has failed. `usualMs` is that of a disposable one. */
+/** The grace period of a process that has failed. `usualMs` applies unless it holds state. */
 export function failureGraceMsOf(spec: FnSpec, purpose: Purpose, usualMs = 0): number {
   return policyOf(spec, purpose).alwaysStopsGracefully ? stopTimeoutMsOf(spec) : usualMs
 }
@@ -67,12 +67,18 @@ export class Stops {
     for (const stop of this.#all.values()) stop.hurry(graceMs, cause)
   }
 
-  /** Spares those that hold state. `memory/relief.ts` ends these when there is no time left. */
+  /**
+   * Hurries stops, except those of instances that hold state. `memory/relief.ts` ends such
+   * instances when there is no time left.
+   */
   hurryForMemory(stops: Iterable<Stop> = this.#all.values()): void {
     for (const stop of stops) if (!stop.isEndedLast) stop.hurry(shortGraceMs, 'memory')
   }
 
-  /** Waits for the stops that a start depends on. `roomMb` is what these may use beside it. */
+  /**
+   * Waits for the stops that a start depends on. `roomMb` is the memory that stopping instances may
+   * still use beside the new one.
+   */
   async makeWayFor({ fnId, volume }: FnSpec, roomMb: number): Promise<void> {
     if (this.#all.size === 0) return
     const all = [...this.#all.values()]
@@ -86,7 +92,7 @@ export class Stops {
     await Promise.all([
       withTimeout(systemClock, allDone(inTheWay), Math.max(0, ...stopsMs) + memoryWaitMs),
       withTimeout(systemClock, allDone(own), shortGraceMs),
-      // On a volume, both would write to the same files.
+      // With a volume, the old and the new instance would write to the same files.
       volume && allDone(all.filter(stop => stop.spec.fnId === fnId)),
     ])
   }
@@ -154,7 +160,8 @@ class Stop {
     // A server that stops gracefully waits for its connections.
     running.client?.retireConnections?.()
     this.#signalledMs = performance.now()
-    // Its own timeout begins when it really gets the signal, which a slow Docker daemon delays.
+    // An instance that always stops gracefully gets no timer here. Its timeout begins when it
+    // really gets the signal, which a slow Docker daemon delays.
     const { alwaysStopsGracefully } = policyOf(this.spec, 'instance')
     if (!alwaysStopsGracefully) this.#killAfter(this.#graceMs)
     await instance.stop(this.#graceMs)

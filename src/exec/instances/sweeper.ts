@@ -72,7 +72,7 @@ export class Sweeper implements Disposable {
     operate(() => pins.sweep(nowMs, this.#deps.isDraining()))
     operate(() => isolated.sweep())
     operate(() => (isResting ? checks.sweepAtRest(nowMs) : checks.sweep(nowMs)))
-    // At rest, only one of the two timers reads, or each would put the other's readings off.
+    // At rest, only one of the two timers reads memory, or each would delay the other's readings.
     if (!isResting || !memory.isOvercommitted) operate(() => memory.sweep(nowMs, isResting))
     operate(() => pool.tick(nowMs))
     for (const key of retired) {

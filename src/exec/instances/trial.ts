@@ -26,11 +26,14 @@ export interface Trial {
   readonly portChoice?: PortChoice | undefined
   /** Why a web service was not tried. */
   readonly skipped?: string
-  /** It holds state, so its deploy checks the real start instead. */
+  /** The service holds state, so its deploy checks the real start instead. */
   readonly isPostponed?: boolean
 }
 
-/** What such a start writes cannot be taken back, and a second copy may disturb the first. */
+/**
+ * Skips the trial of a service that holds state: what its start writes cannot be undone, and a
+ * second copy may disturb the first. Undefined for any other spec.
+ */
 export function postponeTrial(spec: FnSpec): Trial | undefined {
   if (policyOf(spec, 'trial').trial !== 'none') return undefined
   const skipped = 'a service with a volume or a private port is started only for real'
