@@ -7,9 +7,9 @@ import { Growth, recentMb, type Sample } from './growth.ts'
 import type { Meter } from './meter.ts'
 import type { Consumer, Overflow } from './overflow.ts'
 
-/** Shares of the host's reserve. Other programs may take the first without anything being ended. */
+/** The share of the host's reserve that other programs may take before anything must be ended. */
 const toleratedShare = 1 / 3
-/** With less than this left, there is no time for an orderly stop. */
+/** With less than this share of the reserve left, there is no time for an orderly stop. */
 const criticalShare = 1 / 3
 const patienceShare = 1 / 8
 const patienceMbMax = 24
@@ -26,10 +26,10 @@ const suspectMb = 64
 export class Budget {
   /** What the processes may use together, given all else on the host. */
   totalMb: number
-  /** What they do use. */
+  /** What the processes really use together. */
   usedMb = 0
   availableMb = Number.POSITIVE_INFINITY
-  /** The growth of the processes that are filling the node. They go first if it overflows. */
+  /** The growth of the processes that are filling the node. An overflow ends those first. */
   suspectedMb = 0
   readonly #host: HostMemory
   readonly #totalMbMax: number
@@ -117,7 +117,7 @@ export class Budget {
     }
   }
 
-  /** A process was ended although other programs have grown more. */
+  /** Called when a process was ended although other programs have grown more; see `sparedMs`. */
   spareSteady(nowMs: number): void {
     this.#sparedUntilMs = nowMs + sparedMs
   }

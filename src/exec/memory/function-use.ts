@@ -2,11 +2,11 @@
 import type { RunningInstance } from '../calls/active-call.ts'
 import type { InstanceId } from '../pool/pool.ts'
 
-/** Each costs a file read, and a node may have hundreds, so they take turns. */
+/** Each reading costs a file read, and a node may have hundreds of instances, so they rotate. */
 const readsMax = 16
 
 export class FunctionUse {
-  /** In the order of their readings. */
+  /** The size of each instance, the oldest reading first. */
   readonly #sizesMb = new Map<InstanceId, number>()
 
   get isEmpty(): boolean {

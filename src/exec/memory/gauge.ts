@@ -19,7 +19,7 @@ export class MemoryGauge {
     this.#read = read
   }
 
-  /** After true, the caller must read its processes. */
+  /** If this returns true, the caller must read its processes, because the gauge is reset. */
   mayHaveChanged(nowMs: number): boolean {
     const bytes = this.#totalBytes()
     const hasMoved = bytes === 0 || Math.abs(bytes - this.#bytes) >= stepBytes

@@ -7,17 +7,17 @@
 export const recentMb = 256
 const stepMb = 4
 /**
- * A smaller fall keeps the samples. They are then taken only at new peaks, and so the rise and fall
- * of a collected heap does not count as growth.
+ * A fall in use that is smaller than this keeps the samples. Samples are then taken only at new
+ * peaks, so the rise and fall of a garbage-collected heap does not count as growth.
  */
 const fallMb = 64
 /** After this long without a new peak, the node no longer counts as filling up. */
 const risingMs = 30_000
 
 export interface Sample<K> {
-  /** What the processes may use together. It falls when other programs grow. */
+  /** What the processes may use together. The total falls when other programs grow. */
   readonly totalMb: number
-  /** The total less their use. */
+  /** `totalMb` less what the processes use. */
   readonly roomMb: number
   readonly sizesMb: ReadonlyMap<K, number>
 }

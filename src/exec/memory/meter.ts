@@ -9,23 +9,23 @@ const newcomerMs = 10_000
 
 export class Meter {
   readonly kind: MeterKind
-  /** Its process type; `exec` for a one-off command. */
+  /** The process type; `exec` for a one-off command. */
   readonly type: string
   spec: FnSpec
-  /** Undefined before its start and after its exit. */
+  /** Undefined before the process starts and after it exits. */
   process: MeasuredProcess | undefined
   usedMb = 0
   chargeMb: number
-  /** The least that it has been charged, since `confirm` if that was called. */
+  /** The lowest charge of the process so far, or since `confirm` if that was called. */
   admittedMb: number
   spawnedMs = 0
-  /** Its charge when its start was over. Until then, the charge does not fall. */
+  /** The charge when the start was over. Until then, the charge does not fall. */
   startedMb: number | undefined
-  /** The node had room for it when its start was over. */
+  /** The node had room for the process when its start was over. */
   hasFitted = false
-  /** It was ended for the node's memory. */
+  /** The process was ended because the node needed its memory. */
   isEnded = false
-  /** The reason for its end, while it has time to stop by itself. */
+  /** Why the process is being ended. Set only during its grace period. */
   #graceReason: string | undefined
 
   constructor(kind: MeterKind, spec: FnSpec, type: string, expectedMb: number) {
@@ -51,7 +51,7 @@ export class Meter {
     this.process?.endForNode(reason, graceMs)
   }
 
-  /** Kills it if `end` has left it time. */
+  /** Kills the process if `end` has given it a grace period. */
   endGrace(): void {
     if (this.#graceReason !== undefined) this.process?.endForNode(this.#graceReason, 0)
     this.#graceReason = undefined
@@ -68,7 +68,10 @@ export class Meter {
     this.admittedMb = Math.min(this.admittedMb, this.chargeMb)
   }
 
-  /** What it took for its start no longer counts as growth, so a later start cannot displace it. */
+  /**
+   * Records that the process fitted the node. The memory that it took for its start no longer
+   * counts as growth, so a later start cannot displace it.
+   */
   confirm(): void {
     if (this.hasFitted || this.startedMb === undefined) return
     this.hasFitted = true
@@ -81,7 +84,7 @@ export class Meter {
   }
 
   markStarted(): void {
-    // The reading may lower the charge only once this is set.
+    // `read` may lower the charge only once `startedMb` is set.
     this.startedMb = this.chargeMb
     this.read()
     this.startedMb = this.chargeMb

@@ -31,7 +31,7 @@ export interface NodeMemoryDeps extends ReliefDeps {
 
 /** The memory of one process, or of several that run one after the other. */
 export interface Reservation extends Disposable {
-  /** Its process was ended for the node's memory, so another needs a new reservation. */
+  /** The process was ended for the node's memory, so the next one needs a new reservation. */
   readonly isRevoked: boolean
   /** Returns the spec with which to start the process, so that it is measured. */
   measure(spec: StartSpec): StartSpec
@@ -39,14 +39,14 @@ export interface Reservation extends Disposable {
   markReady(): void
 }
 
-/** Between readings, while all limits together fit the node, and while they do not. */
+/** The time between readings while all limits together fit the node, and while they do not. */
 const relaxedMs = 1000
 export const watchfulMs = 200
 /** A sweep that comes slightly early must not put a reading off by a whole interval. */
 const dueShare = 0.85
-/** Workers and commands give no sign when they have loaded their code. */
+/** Workers and commands do not signal readiness, so they count as started after this time. */
 const startMs = 5000
-/** Between readings of the host while the node runs nothing. */
+/** The time between readings of the host while the node runs nothing. */
 const emptyMs = 10_000
 const noHost: HostMemory = { reserveMb: 512, usableMb: Infinity, availableMb: () => undefined }
 
@@ -282,7 +282,7 @@ export class NodeMemory {
     meter.process = process
     meter.spawnedMs = this.#deps.nowMs()
     meter.startedMb = undefined
-    // What a survivor holds is not growth.
+    // The memory of a container that has outlived the previous fnd does not count as growth.
     if (this.#survivors.has(spec.fnId)) meter.admitAsItIs()
     if (process.totalBytes === undefined) this.#outsideGauge.add(process)
     else this.#gauge = new MemoryGauge(process.totalBytes.bind(process))
@@ -299,7 +299,7 @@ export class NodeMemory {
     this.#readSoon()
   }
 
-  /** The kernel may have been quicker than the readings, so ends are recorded only here. */
+  /** The kernel may kill a process between two readings, so shortages are recorded only here. */
   #onExit(meter: Meter, { nodeMemory, outOfMemory }: Exit): void {
     meter.process = undefined
     meter.usedMb = 0
@@ -307,11 +307,12 @@ export class NodeMemory {
     const { spec, type, kind, hasFitted, chargeMb } = meter
     const nowMs = this.#deps.nowMs()
     const name = `${type === 'web' ? '' : `${type} of `}${spec.appName}/${spec.fnName}`
-    // The caller of a trial or a command sees its end.
+    // The caller of a trial or a command sees the exit, so those need no warning.
     const isUnattended = kind === 'instance' || kind === 'worker'
     if (outOfMemory && isUnattended) this.#shortages.atOwnLimit.add(name, nowMs)
     if (nodeMemory === undefined) return
-    // Only an instance is ever confirmed. One that grew while it served starts small again.
+    // Only instances get `hasFitted`. An instance that grew while it served starts small again, so
+    // its first misfit is excused.
     if (meter.isNewcomer(nowMs)) {
       this.#estimates.recordMisfit(keyOf(meter), chargeMb, hasFitted ? 1 : 0, nowMs)
     }

@@ -1,9 +1,10 @@
 /** Chooses what to end when the processes of a node really use more than its total. Pure. */
 
 /**
- * In the order in which they go if they have grown alike. `extra`: its function serves without it.
- * `process`: a worker or a command. `newcomer`: the only instance of a service, which has just
- * started. `last`: any other only instance. `stateful`: that of a service that holds state.
+ * Among processes that have grown alike, these roles are ended in this order. `extra`: an instance
+ * without which its function still serves. `process`: a worker or a command. `newcomer`: the only
+ * instance of a service, which has just started. `last`: any other only instance. `stateful`: the
+ * only instance of a service that holds state.
  */
 const roles = ['trial', 'extra', 'process', 'newcomer', 'last', 'stateful'] as const
 export type Role = (typeof roles)[number]
@@ -11,20 +12,20 @@ export type Role = (typeof roles)[number]
 export interface Consumer {
   readonly role: Role
   readonly usedMb: number
-  /** How far it is above the least that it has been charged. */
+  /** How far the use is above the lowest charge of the process. */
   readonly grownMb: number
-  /** The part of that which is recent; see `growth.ts`. */
+  /** The part of `grownMb` that is recent; see `growth.ts`. */
   readonly recentMb: number
-  /** The part of that which came with the last `patienceMb` that the node has lost. */
+  /** The part of `recentMb` that came with the last `patienceMb` that the node has lost. */
   readonly latestMb: number
 }
 
 export interface Overflow {
   /** How far the use is above the total. */
   readonly excessMb: number
-  /** The part of it that must be freed even if other programs have caused it. */
+  /** The part of `excessMb` that must be freed even if other programs have caused it. */
   readonly urgentMb: number
-  /** The part of that for which steady processes may be ended. */
+  /** The part of `urgentMb` for which processes that are not growing may be ended. */
   readonly forcedMb: number
   /** The recent growth of all else on the host, fnd and Docker included. */
   readonly outsideMb: number
@@ -48,8 +49,8 @@ export function chooseToEnd<T extends Consumer>(all: readonly T[], overflow: Ove
 }
 
 /**
- * By this mean, a long leak outweighs a neighbour's one large request, and a new leak outweighs a
- * large heap that has moved a little.
+ * The geometric mean of recent and total growth. By this mean, a long leak outweighs a neighbour's
+ * one large request, and a new leak outweighs a large heap that has moved a little.
  */
 function growthOf({ recentMb, grownMb }: Consumer): number {
   const meanMb = Math.sqrt(recentMb * grownMb)

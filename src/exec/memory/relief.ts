@@ -14,7 +14,7 @@ import { type Consumer, chooseToEnd, type Role } from './overflow.ts'
 export interface ReliefDeps {
   readonly pool: Pool<ActiveCall>
   readonly instances: () => Iterable<RunningInstance>
-  /** Shortens the time of the instances that are stopping, except those that hold state. */
+  /** Shortens the grace period of stopping instances, except those that hold state. */
   readonly hurryStops: () => void
   /** Tells the calls of an instance why it is about to be killed. */
   readonly interrupt: (id: InstanceId, reason: string) => void
@@ -23,7 +23,7 @@ export interface ReliefDeps {
 export interface Measured {
   readonly budget: Budget
   readonly functions: FunctionUse
-  /** Those of services. */
+  /** The meters of the instances of services. */
   readonly instances: ReadonlyMap<InstanceId, Meter>
   readonly processes: ReadonlyMap<Meter, unknown>
 }
@@ -32,7 +32,7 @@ interface Candidate extends Consumer {
   end(): void
 }
 
-/** For a worker that makes way for a service, whose visitors wait meanwhile. */
+/** The grace period of a worker that makes way for a service, whose visitors wait meanwhile. */
 const yieldGraceMs = 2000
 const noGrowth = { grownMb: 0, recentMb: 0, latestMb: 0 }
 
@@ -98,7 +98,8 @@ export class Relief {
     }
     const { isEndedLast } = policyOf(spec, 'instance')
     if (standing === undefined) {
-      // It keeps its stop timeout while there is time, and then still goes last.
+      // A stopping instance that holds state keeps its stop timeout while the host has time, and is
+      // still ended last after that.
       return isEndedLast && !budget.hasTime ? this.#candidate(meter, 'stateful', id) : []
     }
     if (isEndedLast && standing !== 'extra') return this.#candidate(meter, 'stateful', id)

@@ -11,8 +11,8 @@ export class Shortages {
   readonly atOwnLimit = new RecentEnds()
 
   /**
-   * Expected, because the growth of an app must not stop a script that restarts the nodes.
-   * `availableMb` is given while the host has too little.
+   * The warnings are marked `expected`, because the growth of an app must not stop a script that
+   * restarts the nodes. `availableMb` is given while the host has too little memory.
    */
   warnings(nowMs: number, availableMb: number | undefined): Warning[] {
     const all = [this.#ofNode(nowMs, availableMb), this.#ofLimits(nowMs)]
@@ -46,7 +46,7 @@ export class Shortages {
 }
 
 class RecentEnds {
-  /** When each was last ended, the oldest first. */
+  /** When each process was last ended, by name, the oldest first. */
   readonly #endedMs = new Map<string, number>()
 
   add(name: string, nowMs: number): void {
@@ -56,7 +56,7 @@ class RecentEnds {
     if (this.#endedMs.size > endsMax) this.#endedMs.delete(oldest)
   }
 
-  /** Empty if there are none. */
+  /** Lists the recently ended processes for a message. Empty if there are none. */
   names(nowMs: number): string {
     const recent = [...this.#endedMs].filter(([, atMs]) => nowMs - atMs < shownMs)
     const names = recent.slice(-namesMax).map(([name]) => name)
