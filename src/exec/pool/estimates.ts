@@ -4,7 +4,7 @@ import { backoffMs } from '../../base/time/backoff.ts'
 export const marginShare = 0.1
 /** Assumed for a process of which nothing has been measured: about a small Node server. */
 const unknownMb = 64
-/** How long the size of a process that did not fit is believed. It doubles with each misfit. */
+/** How long the size of a process that did not fit is assumed. The time doubles at each misfit. */
 const misfitMsMin = 30_000
 const misfitMsMax = 900_000
 const recordsMax = 10_000
@@ -40,8 +40,8 @@ export class Estimates {
   }
 
   /**
-   * A process was ended at this size, so that its successor waits for as much. The first
-   * `excused` misfits have no such effect.
+   * Records that a process was ended at this size for lack of memory, so that its successor waits
+   * until as much is free. The first `excused` misfits have no such effect.
    */
   recordMisfit(key: string, chargeMb: number, excused: number, nowMs: number): void {
     const sizes = this.#sizesOf(key)

@@ -4,7 +4,7 @@
  * A function that needs an instance and finds no memory makes a claim, one function at a time.
  * Instances of apps that hold more memory then yield: once a call finishes there, they take no new
  * one, and are stopped after their last. Memory moves only towards an even split, so it does not
- * move back and forth. Where there is too little for an instance of each app, they take turns.
+ * move back and forth. Where there is too little for an instance of each app, the apps alternate.
  * `instancesMin` protects from this, unless its app holds most of the node and locks another out.
  */
 import type { Fleet, PoolInstance } from './fleet.ts'
@@ -24,13 +24,13 @@ interface Claim<C extends object> {
   readonly fleet: Fleet<C>
   /** Surplus instances do not suffice, so functions may lose their last one. */
   takesLast: boolean
-  /** Apps that have yielded. They must not take the freed memory back. */
+  /** Apps that have yielded, and so must not take the freed memory back. */
   readonly donors: Set<string>
 }
 
 export class Fairness<C extends object> {
   readonly #inventory: Inventory<C>
-  /** An instance that has not drained by then takes calls again, and another yields instead. */
+  /** An instance that has not drained in this time takes calls again, and another yields. */
   readonly #drainMsMax: number
   readonly #yielding = new Map<PoolInstance<C>, { claim: Claim<C>; sinceMs: number }>()
   #claim: Claim<C> | undefined
@@ -67,7 +67,7 @@ export class Fairness<C extends object> {
     const surplus = this.#inventory.evictableFor(fleet)
     if (!hasNoInstance(fleet) || this.#fitsWithout(surplus, fleet)) return surplus
     const donors = this.#inventory.fleets.values().filter(one => this.#locksOut(one, fleet))
-    // Each keeps one, or it could be the one that is locked out next.
+    // Each donor keeps one instance, or it could be the next to be locked out.
     const kept = donors.flatMap(one => one.unused().take(Math.max(0, one.ready + one.paused - 1)))
     return [...new Set([...surplus, ...kept, ...this.#inventory.room.sleepersFor(fleet)])]
   }
@@ -137,7 +137,7 @@ export class Fairness<C extends object> {
     if (claim === undefined || nowMs < instance.keptUntilMs) return
     const { fleet } = instance
     const { appId } = fleet.demand
-    // One that is idle now is better than those that still drain, which can then stay.
+    // An instance that is idle now is better than those that still drain, which can then stay.
     const draining = instance.running === 0 ? [] : this.#drainingFor(claim)
     if (memoryOf(draining) >= this.#missingMb(claim.fleet, nowMs, instance)) return
     const ofApp = draining.filter(other => other.fleet.demand.appId === appId)

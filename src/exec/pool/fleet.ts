@@ -29,15 +29,15 @@ export interface Demand {
   readonly appId: string
   /** The same for all versions of a function. */
   readonly fnId?: string
-  /** The limit of an instance. */
+  /** The memory limit of an instance. */
   readonly memoryMb: number
-  /** Its instances are charged by their use, and the last one is protected; see `room.ts`. */
+  /** Instances are charged by their use, and the last one is protected; see `room.ts`. */
   readonly isService?: boolean
   /** See `policy.ts`. */
   readonly holdsState?: boolean
   readonly service?: { readonly opensAnyPort?: boolean; readonly restart?: RestartPolicy }
   readonly isIsolated?: boolean
-  /** `fnd stop` has turned it off. */
+  /** `fnd stop` has turned the function off. */
   readonly isStopped?: boolean
   /** Calls that one instance takes at a time, at least 1. */
   readonly concurrency: number
@@ -79,7 +79,7 @@ export interface FnLoad {
   readonly waitMs: number
   /** Recent run time of calls; 0 until a few have finished. */
   readonly runMs: number
-  /** It has `instancesMax` instances. Nodes up to 0.5.0 leave it out. */
+  /** The function has `instancesMax` instances. Nodes up to 0.5.0 leave this field out. */
   readonly isAtLimit?: true
 }
 
@@ -121,7 +121,7 @@ export class Fleet<C extends object> {
   isRetired = false
   /** Raises `instancesMin` for the time of a rollout. */
   floor = 0
-  /** One instance is kept like `instancesMin`, but that of a function may be evicted. */
+  /** Keeps one instance as `instancesMin` would, but that of a function may still be evicted. */
   keepsOne = false
   starting = 0
   ready = 0
@@ -129,11 +129,11 @@ export class Fleet<C extends object> {
   /** Starting instances that wait for their image or bundle. */
   fetching = 0
   freeSlots = 0
-  /** What its next instance is charged at its start. */
+  /** The memory that the next instance is charged at its start. */
   needMb: number
   /** Idle and paused instances beyond `instancesMin`. */
   surplus = 0
-  /** The same without the last instance of a service. */
+  /** Like `surplus`, but without the last instance of a service. */
   evictable = 0
   /** Memory of idle instances that may be evicted, as the pool last added it to its sum. */
   evictableMb = 0
@@ -170,7 +170,7 @@ export class Fleet<C extends object> {
     this.needMb = demand.isService ? guessOf(demand.memoryMb) : demand.memoryMb
   }
 
-  /** Whether it runs either none or all of its `instancesMax`, which then take calls in turn. */
+  /** Whether the service runs none or all of its `instancesMax`, which take calls round-robin. */
   get hasFixedSize(): boolean {
     return this.demand.service?.opensAnyPort === true
   }
@@ -184,7 +184,7 @@ export class Fleet<C extends object> {
     return this.instances.size + this.finished >= this.demand.instancesMax
   }
 
-  /** Whether its last instance is protected from eviction. */
+  /** Whether the last instance is protected from eviction. */
   get keepsLast(): boolean {
     return this.demand.isService === true && this.demand.isIsolated !== true && !this.isRetired
   }
@@ -262,7 +262,7 @@ export class Fleet<C extends object> {
     return this.demand.concurrency === 1 ? cpus : this.spread.width
   }
 
-  /** Whether its calls might spread over more instances, or fewer, than they do. */
+  /** Whether the function's calls might spread over more instances, or fewer, than they do. */
   isMeasured(cpus: number): boolean {
     if (this.demand.concurrency === 1 || cpus === 1) return false
     return this.ready <= 2 * cpus && (this.spread.width > 1 || this.running > 1)

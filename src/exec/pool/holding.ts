@@ -9,11 +9,11 @@ export interface Holding {
   readonly starting: number
   /** Instances that have done their work, and are not replaced. */
   readonly finished?: number
-  /** Its last start failed. */
+  /** The version's last start failed. */
   readonly hasFailed: boolean
-  /** The limits of its instances that cannot be evicted. */
+  /** The summed memory limits of the instances that cannot be evicted. */
   readonly keptMb: number
-  /** What those instances count against the node. */
+  /** What the instances that cannot be evicted count against the node. */
   readonly keptChargeMb: number
   /**
    * Another instance fits the node and the quota, perhaps after evictions, if its limit is at most
@@ -22,7 +22,7 @@ export interface Holding {
   readonly roomMb: number
   /** What another instance would count against the node. */
   readonly needMb: number
-  /** How much of that the node lacks, for an instance that replaces another. */
+  /** How much of `needMb` the node lacks, for an instance that replaces another. */
   readonly missingMb: number
 }
 

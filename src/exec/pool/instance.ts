@@ -10,43 +10,43 @@ export type InstancePhase = 'starting' | 'ready' | 'paused' | 'resuming' | 'doom
 export class InstanceState<F> {
   readonly id: InstanceId
   readonly fleet: F
-  /** Its charge against the node: the limit of a function, or the measured use of a service. */
+  /** The charge against the node: the limit of a function, or the measured use of a service. */
   memoryMb: number
   readonly startedMs: number
   /** `doomed` takes no further call and is stopped when its last one finishes. */
   phase: InstancePhase = 'starting'
   /** The start waits for an image, a bundle or another service. */
   isFetching = false
-  /** It takes calls, although its start has not ended and may still fail. */
+  /** The instance takes calls, although its start has not ended and may still fail. */
   isEarly = false
   running = 0
   /** The running calls that may never end: WebSockets, and transfers older than the timeout. */
   streams = 0
-  /** When it last got a call beyond its slots. */
+  /** When the instance last got a call beyond its slots. */
   overbookedMs = Number.NEGATIVE_INFINITY
-  /** It did not respond in time to the last probe; see `overbooking.ts`. */
+  /** The instance did not respond in time to the last probe; see `overbooking.ts`. */
   isSlow = false
-  /** It did not drain in time for another app, and need not yield again before this time. */
+  /** An instance that did not drain in time for another app need not yield again before this. */
   keptUntilMs = 0
   readyMs = 0
   idleSinceMs = 0
   canPause = false
-  /** It has sessions, so it is not stopped yet when its function changes. */
+  /** The instance has sessions, so it is not stopped yet when its function changes. */
   isHeld = false
-  /** It is doomed because `instancesMax` or its app's quota has no room for it. */
+  /** The instance is doomed because `instancesMax` or its app's quota has no room for it. */
   isSurplus = false
   /** Set for a doomed instance that has failed its checks, which stop it instead of the pool. */
   isCordoned = false
   /** The time from which `pauseAfterMs` is counted. */
   pauseFromMs = 0
   /**
-   * When a call last finished on it, or the first began. At least one running call is this old,
+   * When a call last finished here, or the first began. At least one running call is this old,
    * which gives scaling the age that it needs without a record per call.
    */
   progressMs = 0
   /** The last reading of the instance's CPU time. */
   cpu: CpuReading | undefined
-  /** A CPU-bound call blocks its event loop, so it offers no slot. */
+  /** A CPU-bound call blocks the instance's event loop, so the instance offers no slot. */
   isBlocked = false
   readonly blockWatch = new BlockWatch()
   newer: InstanceState<F> | undefined

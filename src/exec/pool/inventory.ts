@@ -61,7 +61,7 @@ const measuredMax = 32
 export interface InventoryStats {
   readonly memoryMbUsed: number
   readonly memoryMbAvailable: number
-  /** The part of what is used that eviction could free. */
+  /** The part of `memoryMbUsed` that eviction could free. */
   readonly memoryMbEvictable: number
   /** Starts that count against `startsMax`; those that are fetching do not. */
   readonly starting: number
@@ -122,9 +122,9 @@ export class Inventory<C extends object> {
   effects: Effect<C>[] = []
   /** The charges of all instances and processes. Their growth can take it past the total. */
   memoryMb = 0
-  /** The part of it that eviction could free. */
+  /** The part of `memoryMb` that eviction could free. */
   evictableMb = 0
-  /** Starts that count against their limit: those that fetch do not. */
+  /** Starts that count against `startsMax`; those that are fetching do not. */
   starting = 0
   isDraining = false
   /** A lower bound on the time of the next idle timeout or pause. */
@@ -366,7 +366,7 @@ export class Inventory<C extends object> {
    */
   setDemand(fleet: Fleet<C>, demand: Demand, nowMs: number): PoolInstance<C>[] {
     fleet.demand = demand
-    // The next tick computes both times anew.
+    // The next tick recomputes when instances are due to pause and to time out.
     fleet.pauseDueMs = nowMs
     this.idleWakeMs = nowMs
     const use = ({ phase, running }: PoolInstance<C>) =>
@@ -395,7 +395,7 @@ export class Inventory<C extends object> {
     const { idle, paused, ready } = fleet
     const surplus = Math.max(0, Math.min(idle, ready - this.instancesMin(fleet)) + paused)
     fleet.evictable = surplus > 0 && surplus === ready && fleet.keepsLast ? surplus - 1 : surplus
-    // Its instances may be at work without having a call.
+    // The instances of an `any-port` service may be at work without having a call.
     if (fleet.hasFixedSize && fleet.keepsLast) fleet.evictable = 0
     const evictableMb = fleet.unusedMb(fleet.evictable)
     if (fleet.pauseDueMs < this.idleWakeMs) this.idleWakeMs = fleet.pauseDueMs
@@ -499,7 +499,7 @@ export class Inventory<C extends object> {
 
   /**
    * Selects instances of concurrent functions whose scaling depends on CPU time. Each costs a few
-   * file reads, so the number is limited, and functions beyond the limit take turns.
+   * file reads, so the number is limited, and the functions are sampled round-robin.
    */
   toMeasure(cpus: number): InstanceId[] {
     const fleets = [...this.fleets.values()].filter(fleet => fleet.isMeasured(cpus))

@@ -7,7 +7,7 @@
 import type { Fleet, PoolInstance } from './fleet.ts'
 import type { InstanceId } from './instance.ts'
 
-/** The extra calls of all instances of a node. It leaves room on the links between nodes. */
+/** The limit on extra calls for all instances of a node. It leaves room on links between nodes. */
 export const extraCallsMax = 10_000
 /** The extra calls that an instance may have even if others have used up the node's. */
 export const ownExtraCalls = 1000
@@ -40,7 +40,7 @@ export class Overbooking<C extends object> {
     return Math.max(0, nodeRoom, ownExtraCalls - extraOf(instance))
   }
 
-  /** The instance for a call that found no slot. They take turns, since streams are no load. */
+  /** Picks an instance for a call that found no slot, round-robin, since streams are no load. */
   pick(fleet: Fleet<C>): PoolInstance<C> | undefined {
     if (!fleet.demand.mayOverbook) return undefined
     let found: PoolInstance<C> | undefined

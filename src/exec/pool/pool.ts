@@ -54,7 +54,7 @@ export interface PoolLimits extends InventoryLimits {
 /** `waiting`: an `assign` or `fail` effect for the call follows, perhaps in the same turn. */
 export type SlotResult = InstanceId | 'waiting' | 'busy' | 'too-large'
 
-/** Between ticks while `needsTicks`: about two starts of a process, to meet a backlog in time. */
+/** The time between ticks while `needsTicks`: about two process starts, to meet a backlog soon. */
 export const sweepMs = 50
 
 const noEffects: readonly never[] = Object.freeze([])

@@ -20,9 +20,9 @@ export interface QuotaUse {
 
 interface Account<C extends object> {
   readonly fleets: Set<Fleet<C>>
-  /** The limits of its instances. */
+  /** The summed memory limits of the app's instances. */
   instancesMb: number
-  /** What its instances count against the node. */
+  /** What the app's instances count against the node. */
   chargedMb: number
   /** Memory of processes outside the pool. */
   reservedMb: number
@@ -88,7 +88,7 @@ export class Quotas<C extends object> {
     return demand.memoryMb <= this.freeMb(demand.appId)
   }
 
-  /** Whether it has no instance, and its next one would not run beside one that it replaces. */
+  /** Whether the function has no instance, and its next one would not overlap one it replaces. */
   isFirst({ instances, demand }: Fleet<C>): boolean {
     if (instances.size > 0 || demand.isIsolated) return false
     const isReplaced = (one: Fleet<C>) => one.instances.size > 0 && (one.floor > 0 || one.isRetired)
@@ -100,7 +100,7 @@ export class Quotas<C extends object> {
   roomMb(appId: string, fleet?: Fleet<C>): number {
     const freeMb = this.freeMb(appId)
     if (freeMb === unlimited) return unlimited
-    // The functions and services of an app take turns if its quota cannot hold them all.
+    // The functions and services of an app evict each other if its quota cannot hold them all.
     const kind = fleet !== undefined && this.isFirst(fleet) ? 'yielding' : 'evictable'
     return freeMb + this.#idleMb(appId, kind, fleet)
   }
@@ -150,7 +150,8 @@ export class Quotas<C extends object> {
     const first = this.#starved(fleet.demand.appId)
     if (first === undefined || streams > 0 || fleet.usable <= keptOf(fleet)) return false
     if (fleet.usable > 1) return true
-    // A last instance has a turn, and serves the calls that came earlier.
+    // A function's last instance lives for at least `turnMs`, and serves the calls that came
+    // earlier.
     return running === 0 && nowMs - readyMs >= turnMs && sinceMsOf(first) < sinceMsOf(fleet)
   }
 
@@ -195,7 +196,7 @@ export class Quotas<C extends object> {
       .find(one => this.mayEverFit(one))
   }
 
-  /** That function, unless it has room or will have when the doomed instances have stopped. */
+  /** The result of `#firstInLine`, unless it has room or will once the doomed instances stop. */
   #starved(appId: string): Fleet<C> | undefined {
     const first = this.#firstInLine(appId)
     const isShort =
@@ -220,7 +221,7 @@ function sinceMsOf<C extends object>({ firstWaiter }: Fleet<C>): number {
 
 interface Ranked<C extends object> {
   readonly instance: PoolInstance<C>
-  /** It is one of its function's `instancesMin`, or the last one that holds its state. */
+  /** The instance is one of its function's `instancesMin`, or the last one that holds its state. */
   readonly isKept: boolean
 }
 

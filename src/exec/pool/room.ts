@@ -24,8 +24,8 @@ export interface Supply {
   /** What all charges may add up to now. */
   readonly totalMb: number
   /**
-   * The growth of the processes that are still filling the node. A first instance may count on
-   * it, so that a leak does not keep the other apps from starting.
+   * The growth of the processes that are still filling the node. A first instance may treat this
+   * memory as free, so that a leak does not keep the other apps from starting.
    */
   readonly suspectedMb: number
   /** A process is being ended for memory, which gives it no claim to the room that it had. */
@@ -41,11 +41,11 @@ export function fixedSupply(totalMb: number): Supply {
 /** The memory of a process that is not an instance. */
 export interface Reserved {
   readonly appId: string
-  /** What it counts against its app's quota. */
+  /** What the process counts against its app's quota. */
   readonly quotaMb: number
-  /** What it counts against the node at first. */
+  /** What the process counts against the node at first. */
   readonly chargeMb: number
-  /** It can be ended for the first instance of a service. */
+  /** A worker can be ended to make room for the first instance of a service. */
   readonly isWorker: boolean
 }
 
@@ -60,7 +60,7 @@ export type Standing = 'last' | 'extra' | 'doomed'
 export class Room<C extends object> {
   readonly services = new Set<Fleet<C>>()
   readonly vacancies = new Vacancies(this.services)
-  /** With the present charge of each. */
+  /** The processes that are not instances, with the present charge of each. */
   readonly reserved = new Map<Reserved, number>()
   readonly #inventory: Inventory<C>
   /** By function: `overdraftMb` when an instance of the service last ended. */
@@ -153,7 +153,7 @@ export class Room<C extends object> {
     return sumMb
   }
 
-  /** A service that is allowed to sleep does so early, for another's first instance. */
+  /** The idle last instances that may stop early, so that `fleet` gets its first instance. */
   sleepersFor(fleet: Fleet<C>): PoolInstance<C>[] {
     return this.idleLastFor(fleet).filter(one => !one.fleet.keepsOne)
   }

@@ -176,7 +176,7 @@ export class Scaler<C extends object> {
     for (const fleet of this.#keeping) if (this.#inventory.freeMb > 0) this.keepMin(fleet, nowMs)
   }
 
-  /** Gives each function one start in turn until none wants or gets more. */
+  /** Gives the functions one start each, round-robin, until none wants or gets more. */
   #share(fleets: Set<Fleet<C>>, nowMs: number): void {
     if (fleets.size === 0) return
     const inTurn = this.#fairness.inTurn(fleets)

@@ -11,7 +11,7 @@ interface Vacancy {
   /** The version that last ran. */
   readonly key: string
   readonly memoryMb: number
-  /** Set by the next tick. */
+  /** When the vacancy expires. Set by the next tick. */
   untilMs?: number
   /** A successor is starting. If it fails, the memory is kept for the old version. */
   isTaken: boolean
@@ -29,7 +29,7 @@ export class Vacancies<C extends object> {
     return this.#byFn.size === 0
   }
 
-  /** Call it before an instance is removed that was neither idle for too long nor evicted. */
+  /** Must be called before an instance is removed, unless for being idle or evicted. */
   open({ fleet, phase, memoryMb }: PoolInstance<C>): void {
     if (!this.isLastOf(fleet)) return
     const { fnId, key } = fleet.demand
