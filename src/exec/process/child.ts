@@ -64,7 +64,7 @@ export class Child {
   readonly pid: number
   /** Settles when the process is gone. Never rejects. */
   readonly exited: Promise<ChildExit>
-  /** Settles when its output is delivered or abandoned. */
+  /** Settles when the child's output is delivered or abandoned. */
   readonly drained: Promise<void>
   #receiver: OutputReceiver | undefined
   #tail = Buffer.alloc(0)
@@ -87,7 +87,7 @@ export class Child {
     return this.#hasExited
   }
 
-  /** The last bytes of its stderr, for the error of a failed start. */
+  /** The last bytes of the child's stderr, for the error of a failed start. */
   get tail(): string {
     // The runtime's marks (\x1e call id \x1f) mean nothing to a reader.
     const parts = this.#tail.toString().split('\x1e')
@@ -136,7 +136,7 @@ export class Child {
   }
 }
 
-/** A terminal that no process has open gives an error where a pipe ends. */
+/** Reading a terminal that no process has open fails with EIO, which is treated as its end. */
 function endOfTerminal(cause: NodeJS.ErrnoException): { done: true; value: undefined } {
   if (cause.code !== 'EIO') throw cause
   return { done: true, value: undefined }

@@ -101,7 +101,7 @@ export class ProcessDriver implements Driver {
   readonly #watch: PacedTimer | undefined
   /** Cgroups that are being created for programs. */
   readonly #pending = new Set<Promise<Cgroup> | undefined>()
-  /** The Docker driver adds its services too. */
+  /** The records of running services. The Docker driver adds its services too. */
   readonly records: ServiceRecords
   #services: Services | undefined
   #processCount = 0
@@ -142,7 +142,8 @@ export class ProcessDriver implements Driver {
     const { bundles } = this.#options
     const hash = spec.image.slice(scheme.length)
     await bundles.ensure?.(hash).catch(cause => {
-      // The check of the files lacks descriptors or memory, as the start itself would.
+      // A system error while verifying the files, such as a lack of descriptors or memory, would
+      // also fail the start itself.
       throw cause instanceof FndError && cause.code === 'store-failed' && isSystemError(cause.cause)
         ? startFailure(cause.cause)
         : cause
@@ -179,7 +180,7 @@ export class ProcessDriver implements Driver {
         spec.purpose === 'trial' &&
         sandboxed.port() !== undefined
       ) {
-        // It may listen before it has loaded its code, so the trial sends it a request.
+        // The process may listen before it has loaded its code, so the trial sends it a request.
         const web = { id: instanceId, port: Number(spec.env.PORT ?? programEnv.PORT), signal }
         return await this.#withServices(all => all.serve(writable, spec, web))
       }
@@ -340,7 +341,7 @@ export class ProcessDriver implements Driver {
     const { tsconfig } = bundle.manifest
     const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
     const { network, concurrency } = spec
-    // A running process cannot be given a higher limit.
+    // A spare is already running, and cannot be given a higher limit of open files.
     const needsMoreFiles =
       openFilesMaxOn(this.#host, { concurrency }) > this.#host.limits.openFilesMax
     const canUseSpare =

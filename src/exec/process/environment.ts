@@ -31,7 +31,10 @@ export const runtimeEnv = {
 /** The limit of Bun and Node on the head of a request. */
 export const runtimeHeadBytes = 16 * 1024
 
-/** Lifts that limit above fnd's. fnd prefixes each header, adds its own, and may repeat the URL. */
+/**
+ * Lifts `runtimeHeadBytes` above fnd's own limit, because fnd prefixes each header, adds its own,
+ * and may repeat the URL.
+ */
 export function headSizeFlag(requestHeadBytesMax: number): string {
   return `--max-http-header-size=${2 * requestHeadBytesMax + runtimeHeadBytes}`
 }
@@ -44,7 +47,7 @@ const allBytesMax = 1_000_000
 
 /**
  * A spare has started without the function's variables, and setting `process.env` reaches neither
- * the runtime nor addons. Returns those for a new process, or undefined where a spare will do.
+ * the runtime nor addons. Returns the variables for a new process, or undefined if a spare will do.
  */
 export function startEnvOf({ nativeEnv }: Pick<Manifest, 'nativeEnv'>, env: Env): Env | undefined {
   if (nativeEnv !== true && !Object.keys(env).some(name => readAtStart.test(name))) return undefined
@@ -58,7 +61,7 @@ export function startEnvOf({ nativeEnv }: Pick<Manifest, 'nativeEnv'>, env: Env)
   return Object.fromEntries(fitting)
 }
 
-/** The wrapper for the commands `node` and `bun`, for code that runs them on a host without. */
+/** The wrapper for the commands `node` and `bun`, for hosts on which they are not installed. */
 export function runtimeScript(fndPath: string, variables = ''): string {
   const path = `'${fndPath.replaceAll("'", `'\\''`)}'`
   return `#!/bin/sh\nBUN_BE_BUN=1 ${variables} exec ${path} --no-install "$@"\n`

@@ -9,7 +9,7 @@ const shared = [
   ...['mime.types', 'fonts', 'java'],
 ]
 
-/** Java and PHP do not work without their settings. */
+/** The shared paths that exist, with the settings without which Java and PHP do not work. */
 export function etcPaths(): string[] {
   const within = (dir: string) => (existsSync(dir) ? readdirSync(dir) : [])
   return [
@@ -21,7 +21,7 @@ export function etcPaths(): string[] {
     .filter(existsSync)
 }
 
-/** Changes when one of them appears, disappears or is replaced, which a mount does not follow. */
+/** Changes when a shared path appears, disappears or is replaced, which mounts do not follow. */
 export function etcStamp(): string {
   return etcPaths()
     .map(path => {

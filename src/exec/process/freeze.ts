@@ -13,7 +13,7 @@ import {
   sessionPids,
 } from './proc.ts'
 
-/** A process stops only after a flush that it has begun. */
+/** The longest wait for a pause: a process stops only after a disk flush that it has begun. */
 const freezeMsMax = 10_000
 const pidsPerTurn = 64
 
@@ -43,7 +43,7 @@ export async function processFinder(
 
 /** `find` lists the processes, parents first. Rejects with `FndError` if one keeps running. */
 export async function freezeProcesses(find: () => readonly number[]): Promise<AsyncDisposable> {
-  // Children go on before their parents, so that a shell never sees a stopped job.
+  // Children resume before their parents, so that a shell never sees a stopped job.
   await using thaws = new AsyncDisposableStack()
   const deadlineMs = performance.now() + freezeMsMax
   const findRunning = () => find().filter(pid => !isStopped(pid))

@@ -7,7 +7,7 @@ import { readIfRunning, type SandboxedProcess } from './sandboxed-process.ts'
 
 const watchMs = 100
 
-/** Wake the timer whenever a process gets a limit. */
+/** The caller must wake the returned timer whenever a process gets a memory limit. */
 export function watchMemory(processes: ReadonlySet<SandboxedProcess>): PacedTimer {
   const gauge = new MemoryGauge(machineBytes)
   return new PacedTimer(systemClock, 'enforcing memory limits', { busyMs: watchMs }, () => {

@@ -49,7 +49,7 @@ export async function openHost(options: HostOptions): Promise<OpenedHost> {
   const hash = createHash('sha256').update(options.dataDir).digest()
   const name = `fnd-${hash.toString('hex').slice(0, 12)}`
   const socketsDir = socketsDirFor(runDir, name)
-  // They may still be writing below `runDir`.
+  // Processes that an earlier fnd has left may still be writing below `runDir`.
   const findLeft = () => pidsWithEnv(`FN_LISTENER=unix:${socketsDir}/`)
   for (let left = findLeft(), tries = 0; left.length > 0 && tries < 100; tries++) {
     killAll(left)

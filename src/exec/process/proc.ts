@@ -198,12 +198,12 @@ export function reachedFileLimit(pid: number): number | undefined {
     .find(one => one !== undefined)
 }
 
-/** Empty once it has exited. */
+/** Empty once the process has exited. */
 export function processName(pid: number): string {
   return readProc(`/proc/${pid}/comm`)?.trim() ?? ''
 }
 
-/** Whether all its threads are stopped or have exited. */
+/** Whether all threads of the process are stopped or have exited. */
 export function isStopped(pid: number): boolean {
   const stateOf = (thread: number) => statFields(`/proc/${pid}/task/${thread}/stat`)[0] ?? ''
   return numbersIn(`/proc/${pid}/task`).every(thread => /^[TtZX]?$/.test(stateOf(thread)))

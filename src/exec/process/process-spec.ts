@@ -19,7 +19,7 @@ export interface ProcessHost {
   readonly socketsDir: string
 }
 
-/** Decides its share of the CPU, and what it can connect to. */
+/** Determines a process's share of the CPU, and what it can connect to. */
 export type Owner = Pick<StartSpec, 'appId' | 'milliCpus' | 'appNetwork'>
 
 export interface ProcessSpec
@@ -33,23 +33,23 @@ export interface ProcessSpec
   readonly memoryBytesMax: number | undefined
   /** Also undefined for a spare runtime. */
   readonly owner: Owner | undefined
-  /** Whether it is a runtime, which receives its job on stdin and shares `tickets`. */
+  /** Whether the process is a runtime, which receives its job on stdin and shares `tickets`. */
   readonly hasStdin: boolean
-  /** Whether it may listen on ports, which are then remapped to avoid collisions. */
+  /** Whether the process may listen on ports, which are then remapped to avoid collisions. */
   readonly mayListen?: boolean
-  /** Whether another process must reap its orphans. */
+  /** Whether the process needs an init to reap its orphans. */
   readonly needsInit?: boolean
   /** Whether the first process may be only a shell, so that the others need SIGTERM too. */
   readonly isShell?: boolean
-  /** Whether its descriptor 3 is a pipe that ends only when fnd exits. */
+  /** Whether descriptor 3 of the process is a pipe that ends only when fnd exits. */
   readonly hasLifeline?: boolean
   readonly stdio?: Stdio | undefined
   readonly pidsMax?: number
   /** One of `oomScores`; absent: that of an instance. */
   readonly oomScore?: number
-  /** The owner of its volume, which it shares with the function's other processes. */
+  /** The uid that owns the function's volume, which all processes of the function share. */
   readonly sharedUid?: number | undefined
-  /** A port that it may listen on as it is. */
+  /** A port that the process may listen on without remapping. */
   readonly freePort?: number | undefined
 }
 

@@ -57,9 +57,9 @@ import { addSeccomp } from './seccomp.ts'
 import { addBindWatch } from './sockets/binds.ts'
 import type { UidRange } from './uids.ts'
 
-/** Every host's name service resolves it, as Java needs for the machine's own name. */
+/** Java must be able to resolve the machine's own name, and this name resolves on every host. */
 const hostName = 'localhost'
-/** A mount on top of the host's file would go when the host replaces that file. */
+/** A mount on top of the host's file would disappear when the host replaces that file. */
 const functionMountPoints = ['etc/hosts']
 const serviceMountPoints = [
   ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/', '.fnd/transpiled/'],
@@ -76,7 +76,7 @@ export interface ChildLimits {
 
 /** The writable directories of a web service. */
 export interface Mounts {
-  /** Namespaces that they need at level `process`. */
+  /** The namespaces that the mounts need at level `process`. */
   readonly cloneFlags: number
   /** Further directories that the read-only root must have. */
   readonly mountPoints?: readonly string[]
@@ -95,7 +95,7 @@ export interface ChildSpec {
   readonly stderrFd: number
   /** Descriptor 3: the memory of a runtime's `Tickets`, or a lifeline; -1 for none. */
   readonly extraFd: number
-  /** Whether stdin becomes its controlling terminal. */
+  /** Whether stdin becomes the child's controlling terminal. */
   readonly hasTerminal: boolean
   /** Open `cgroup.procs` files that the child joins first. */
   readonly cgroupFds: readonly number[]
@@ -125,7 +125,7 @@ export interface Sandbox {
   readonly fndPath: string
   readonly runtimePath: string
   readonly rubyPath: string
-  /** The same for the commands that fnd offers to modules. */
+  /** The directory of the commands that fnd offers to modules, as a child sees it. */
   readonly binDir: string
   /** Returns when the child is past exec. Throws `SyscallError`. */
   spawn(child: ChildSpec): Spawned
@@ -299,7 +299,7 @@ class NamespaceSandbox implements Sandbox {
     script.must('chdir', this.binDir)
     const { pid } = script.launch(CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS)
     try {
-      // This takes the same permission as /proc/PID/root, and works after the child has exited.
+      // Opening this needs the same permission as /proc/PID/root, and works after the exit.
       closeSync(openNamespace(pid, 'user'))
     } finally {
       reap(pid, true)
@@ -334,7 +334,10 @@ function openNamespace(pid: number, kind: 'mnt' | 'user'): number {
   return fd
 }
 
-/** Instances that share a uid also share its limit. Their cgroups still limit each of them. */
+/**
+ * Instances that share a uid also share its RLIMIT_NPROC, which is therefore multiplied by this.
+ * Their cgroups still limit each of them.
+ */
 const uidSharersMax = 16
 
 function addLimits(script: Script, child: ChildSpec, level: Sandbox['level']): void {
@@ -364,7 +367,7 @@ const { SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGQUIT, SIGTERM, SIGXFSZ } = constant
 const ignoredByParent = [SIGHUP, SIGINT, SIGQUIT, SIGPIPE, SIGTERM, SIGXFSZ]
 
 function addExec(script: Script, child: ChildSpec): Script {
-  // A change of credentials clears it, so this comes after them.
+  // A change of credentials clears the parent-death signal, so the signal is set afterwards.
   script.must('prctl', PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0).must('umask', 0o22)
   script.must('chdir', child.cwd)
   const stdio = [child.stdinFd, child.stdoutFd, child.stderrFd]

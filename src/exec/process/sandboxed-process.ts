@@ -52,13 +52,13 @@ export class SandboxedProcess implements MeasuredProcess {
   /** Settles when no process, group, directory or descriptor is left. Never rejects. */
   readonly released: Promise<Exit>
   tickets: Tickets | undefined
-  /** Set by whoever stops it without its owner. It completes a sentence that ends in "because". */
+  /** Set by whoever stops the process without its owner. Completes a sentence after "because". */
   stopReason: string | undefined
   readonly #host: ProcessHost
   #cgroup: Cgroup | undefined
   /** Settles when the process is in its cgroup. */
   readonly #joined: Promise<void>
-  /** Settles when it is also below its app's cgroup, and has its CPU limit. */
+  /** Settles when the process is also below its app's cgroup, and has its CPU limit. */
   #placed: Promise<void>
   #hasCpuLimit = false
   readonly #uid: number
@@ -72,7 +72,7 @@ export class SandboxedProcess implements MeasuredProcess {
   #isOverMemory = false
   #nodeMemory: string | undefined
   readonly #isShell: boolean
-  /** Until then, the processes that outlive the shell may finish their work. */
+  /** Until this time, the processes that outlive the shell may finish their work. */
   #graceUntilMs = 0
 
   /**
@@ -248,7 +248,10 @@ export class SandboxedProcess implements MeasuredProcess {
     }
   }
 
-  /** Gives a spare to an app. The move takes as long as its whole start, so that does not wait. */
+  /**
+   * Gives a spare to an app. Moving it to the app's cgroup takes as long as the whole start, so the
+   * start does not wait for the move.
+   */
   assignTo(owner: Owner): void {
     this.#placed = this.#killOnFailure(async () => {
       await this.#joined
@@ -315,7 +318,7 @@ export class SandboxedProcess implements MeasuredProcess {
     this.kill()
   }
 
-  /** Writes to its stdin and closes it, once every limit is in force. Ignores EPIPE. */
+  /** Writes to the process's stdin and closes it, once every limit is in force. Ignores EPIPE. */
   async sendJob(text: string): Promise<void> {
     await this.#joined
     if (this.#stdinFd < 0) return
@@ -348,12 +351,12 @@ export class SandboxedProcess implements MeasuredProcess {
     return openListenerDir(this.#socketsDir ?? `/proc/${this.child.pid}/root/tmp/iofs`)
   }
 
-  /** The port on which it listens, once it does. */
+  /** The port on which the process listens, once it does. */
   port(): number | undefined {
     return this.#binds?.ports.find(one => this.#binds?.isListening(this.child.pid, one))
   }
 
-  /** Undefined if its ports are not remapped. */
+  /** Undefined if the ports of the process are not remapped. */
   get binds(): BindWatch | undefined {
     return this.#binds
   }

@@ -1,7 +1,7 @@
 /**
  * Shortens the scheduler time slice of the event loop and of its I/O threads. Since 6.12, Linux
  * lets a waking thread preempt the running one if its own slice is shorter. A replicated write
- * waits in turn for the event loops and disks of several nodes; where these share CPUs with
+ * waits for the event loops and disks of several nodes in sequence; where these share CPUs with
  * functions or JIT compilers, waiting for a CPU dominates the write's 99th percentile.
  *
  * The event loop's slice is short only while the log is being written: short slices mean more

@@ -26,7 +26,7 @@ export class Spares {
   readonly #options: SpareOptions
   readonly #waiting: SandboxedProcess[] = []
   readonly #sizesMb = new WeakMap<SandboxedProcess, number>()
-  /** That of the latest claim. A heap cannot be resized, so new spares follow the demand. */
+  /** The size of the latest claim. A heap cannot be resized, so new spares follow the demand. */
   #nextSizeMb = spareSizeMb()
   #timer: ReturnType<typeof setTimeout> | undefined
   /** The state of /etc in which the waiting spares started. */
@@ -47,7 +47,7 @@ export class Spares {
     return this.#waiting.reduce((sum, spare) => sum + spare.memoryBytes(), 0)
   }
 
-  /** Takes the oldest spare that fits. If none does, one makes room for one that will. */
+  /** Takes the oldest spare of the right size. If a full set has none, the oldest is replaced. */
   claim(memoryMb?: number): SandboxedProcess | undefined {
     this.#nextSizeMb = spareSizeMb(memoryMb)
     if (this.#waiting.length === 0) return undefined

@@ -64,7 +64,7 @@ export class Stdio implements Disposable {
     return { readFd, writeFd }
   }
 
-  /** To be called once the process has started: a terminal's output cannot end before. */
+  /** Must be called once the process has started, or a terminal's output would never end. */
   closeChildFd(): void {
     if (this.#hasChildFd) closeSync(this.childFd)
     this.#hasChildFd = false

@@ -62,7 +62,7 @@ export class AppGroups {
   }
 
   #create(appId: string): AppGroup {
-    // The number keeps it apart from the app's previous group, whose removal may be under way.
+    // The number keeps the group apart from the app's previous one, which may still be in removal.
     this.#count += 1
     const dir = `${this.#prefix}${appId.replace(/\W/g, '')}-${this.#count}`
     const group = { dir, created: mkdir(dir).then(() => this.#prepare?.(dir)), users: 0 }

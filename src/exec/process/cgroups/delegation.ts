@@ -8,7 +8,7 @@ import { statSync } from 'node:fs'
 import { basename, dirname } from 'node:path'
 import { syscall } from '../../../linux/syscall.ts'
 
-/** systemd marks a delegated group with these. Reading the first needs CAP_SYS_ADMIN. */
+/** The extended attributes of a delegated group. Reading the first needs CAP_SYS_ADMIN. */
 const marks = ['trusted.delegate', 'user.delegate']
 
 export class NotDelegatedError extends Error {}

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { ignoreCodes } from '../../../base/errors.ts'
 import { killAll } from '../proc.ts'
 
-/** Passes over a group's processes, after which they count as forking too fast to be moved. */
+/** After this many passes over a group, its processes count as forking too fast to be moved. */
 const passesMax = 100
 
 export function write(dir: string, file: string, value: string | number): void {

@@ -62,7 +62,7 @@ export function openV1(own: Record<Controller, OwnGroup | undefined>, name: stri
   }
 }
 
-/** Like `Promise.all`, but it waits for all of them after a failure too. */
+/** Like `Promise.all`, but waits for all promises even after one has rejected. */
 async function settleAll(promises: readonly Promise<unknown>[]): Promise<void> {
   await Promise.allSettled(promises)
   await Promise.all(promises)
@@ -92,7 +92,7 @@ class GroupV1 implements Cgroup {
   readonly #dirs: readonly string[]
   readonly #memory: string | undefined
   readonly #apps: AppGroups | undefined
-  /** Its groups in the CPU hierarchy, the current one first. */
+  /** The instance's groups in the CPU hierarchy, the current one first. */
   readonly #leaves: Leaf[] = []
 
   constructor(name: string, dirs: readonly string[], memory?: string, apps?: AppGroups) {
@@ -129,7 +129,7 @@ class GroupV1 implements Cgroup {
 
   limitMemory(bytes: number): void {
     if (this.#memory === undefined) return
-    // Memory with swap must never be less than memory alone.
+    // The limit with swap must never be below the limit on memory alone.
     write(this.#memory, 'memory.limit_in_bytes', bytes)
     writeIfPresent(this.#memory, 'memory.memsw.limit_in_bytes', bytes)
   }

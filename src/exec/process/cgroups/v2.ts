@@ -26,7 +26,10 @@ import {
 } from './files.ts'
 
 const weights: Weights = { file: 'cpu.weight', usual: 100, max: 10_000 }
-/** More would let a flood of connections starve the apps on a small machine. */
+/**
+ * fnd's CPU weight as a multiple of an app's. More would let a flood of connections starve the apps
+ * on a small machine.
+ */
 const fndFactor = 4
 const fndLeaf = 'main'
 const heldFields = ['anon', 'shmem']
@@ -130,7 +133,7 @@ async function addLimitedLeaf(
 
 class GroupV2 implements Cgroup {
   #leaf: Leaf
-  /** The group that it had as a spare. Memory stays charged to the group that allocated it. */
+  /** The group that the process had as a spare. Memory stays charged where it was allocated. */
   #former: Leaf | undefined
   /** Undefined without the cpu controller, when a move would gain nothing. */
   readonly #addLeaf: ((appId: string) => Promise<Leaf>) | undefined

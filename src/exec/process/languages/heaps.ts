@@ -1,6 +1,6 @@
 /**
- * Sizes the heaps of Node, Bun and Java for an instance's memory limit. They would take the host's
- * memory for theirs, and be killed before they collect their garbage. Pure.
+ * Sizes the heaps of Node, Bun and Java for an instance's memory limit. The runtimes would
+ * otherwise size them for the host's memory, and be killed before they collect garbage. Pure.
  */
 import type { Env } from '../environment.ts'
 
@@ -27,7 +27,7 @@ export function nodeHeapFlags(memoryMb: number): string {
 /** What `env` says takes precedence, and so do the flags of a command. */
 export function withHeapSizes(env: Env, memoryMb: number): Env {
   const before = (name: string, flags: string) => ({ [name]: `${flags} ${env[name] ?? ''}`.trim() })
-  // Unlike -Xmx, these give way to every flag with which a program sizes its heap.
+  // Unlike -Xmx, these options give way to every flag with which a program sizes its heap.
   const java = `-XX:MaxRAM=${memoryMb}m -XX:MaxRAMPercentage=${memoryMb > 1024 ? 75 : 60}.0`
   return {
     ...bunHeapEnv(memoryMb),

@@ -61,7 +61,7 @@ function mayBeOn(path: string): boolean {
   }
 }
 
-/** What can be told without trying. */
+/** Checks the requirements that can be judged without starting a trial sandbox. */
 export function unmetRequirement(privileges: Privileges): Refusal | undefined {
   if (!privileges.isRoot) {
     // Turning the sysctl off is the usual advice for sandboxes, and would only weaken the host.

@@ -109,7 +109,7 @@ interface SocketCall {
 export class BindWatch {
   /** The ports that were bound, beginning with those that replace `$PORT`. */
   readonly #ports: number[] = []
-  /** The port that it got for each port that it requested. */
+  /** The port that the program got for each port that it requested. */
   readonly #bound = new Map<number, number>()
   readonly #bindListeners: ((requested: number, actual: number) => void)[] = []
   /** A program that listens on 8080 must still reach the fnd that does so too. */
@@ -120,12 +120,12 @@ export class BindWatch {
   #wantedCount = 0
   #boundMs = 0
   #isClosed = false
-  /** A bind took effect as it was, because the host keeps fnd from the program's sockets. */
+  /** A bind was not remapped, because the host denies fnd access to the program's sockets. */
   hasMissed = false
   /** Gets each port that is bound, while the program still waits for the result. */
   onNewPort: ((port: number) => void) | undefined
   readonly #fd: number
-  /** Where the program had the socket that it last bound, by the port that it got. */
+  /** The thread and descriptor of the socket that was last bound, by its actual port. */
   readonly #sockets = new Map<number, { readonly thread: number; readonly socket: number }>()
   #cancelWait: (() => void) | undefined
   #onNextBind: (() => void) | undefined
@@ -140,19 +140,22 @@ export class BindWatch {
     this.#wait()
   }
 
-  /** Where calls may go. A server for metrics often starts just before the one on `$PORT`. */
+  /**
+   * The ports that may get calls. Ports other than `$PORT` count only after a delay, because a
+   * server for metrics often starts just before the main one.
+   */
   get ports(): readonly number[] {
     if (performance.now() - this.#boundMs >= otherPortAfterMs) return this.#ports
     return this.#ports.slice(0, this.#wantedCount)
   }
 
-  /** The port that it got for each port that it has requested until now. */
+  /** The port that the program got for each port that it has requested until now. */
   bound(): ReadonlyMap<number, number> {
     if (!this.#isClosed) this.#poll()
     return this.#bound
   }
 
-  /** How often this port was bound, by the number that it got. */
+  /** How often the program has bound this port, which is an actual port and not a requested one. */
   countOf(port: number): number {
     return this.#ports.filter(one => one === port).length
   }
@@ -188,7 +191,7 @@ export class BindWatch {
   }
 
   #wait(): void {
-    // It hangs up when the last process has exited.
+    // The seccomp listener hangs up when the last process has exited.
     if (this.#has(POLLHUP)) return
     this.#cancelWait = whenReadable(this.#fd, () => {
       this.#cancelWait = systemClock.after(pauseMs, () => this.#wait())
