@@ -6,7 +6,7 @@ import type { Store } from '../../store/replica.ts'
 import type { FnSpec, Site } from '../driver.ts'
 import type { Origin } from './visitor.ts'
 
-/** A check that is refused is repeated for each of them. */
+/** The limit on host names, because a health check that is refused is repeated for each. */
 const hostsMax = 3
 
 /** `planned` are the hosts of a deploy that is being tried, which may have wildcards and paths. */

@@ -24,7 +24,7 @@ export interface SpecSettings extends FnSettings {
   readonly routeId?: string | undefined
   readonly secrets?: FnSpec['secrets']
   readonly redis?: string | undefined
-  /** How often it was restarted by request. */
+  /** How often the function was restarted by request. */
   readonly restarts?: number
 }
 
@@ -39,7 +39,10 @@ export interface SpecDefaults {
   readonly isService?: boolean
 }
 
-/** An instance that runs once is idle only on a node that does not keep it, or not yet. */
+/**
+ * The idle timeout of a service with private ports and no volume. Its instance is idle only on a
+ * node that does not keep it, or not yet.
+ */
 const handOverMs = 5000
 
 const tableDefaults = defaultsOf(functionSettings.instance)
@@ -96,7 +99,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   const volume = { name, paths, version: '', ...(mounts.length > 0 && { mounts }) }
   const key = keyOf({ ...spec, volume })
   const instancesMax = settings.instancesMax ?? Math.max(1, settings.instancesMin)
-  // Only snapshots pause its containers.
+  // Containers with a volume are paused only for snapshots, and never for being idle.
   return {
     ...spec,
     ...lasting,
@@ -128,7 +131,7 @@ function keyOf(spec: Omit<FnSpec, 'key' | 'volume'> & { volume?: object }): stri
   return hashOf([{ ...inside, ...secretsOf(inside) }, service, sorted(env)])
 }
 
-/** These came after 0.6.0, and count only where they are set. */
+/** These settings came after 0.6.0, and count for `lastingKey` only where they are set. */
 const laterSettings = [
   'args',
   'entrypointArgs',
@@ -150,7 +153,7 @@ const laterSettings = [
   'opensAnyPort',
 ] as const
 
-/** It names each field, so that a new setting does not restart every database at an upgrade. */
+/** Lists each field, so that a new setting does not restart every database at an upgrade. */
 function lastingKeyOf(spec: Omit<FnSpec, 'key'>, paths: readonly string[], restarts = 0): string {
   const { fnId, routeId, image, digest, memoryMb, milliCpus, service, env } = spec
   const { secrets = [], redis } = secretsOf(spec)

@@ -94,7 +94,7 @@ export class Specs {
     // Another key replaces the instances that may have loaded damaged code.
     const replacedMs = this.#cluster.store.bundles.replacedMs(hash)
     const spec = replacedMs === undefined ? plain : { ...plain, key: `${plain.key}-${replacedMs}` }
-    // Until its code is here, a function with this setting is taken to be a service.
+    // Until its code is local, a function with the runtime `node` is taken to be a service.
     const service = isService ? manifest : undefined
     const needsNode = spec.service?.runtime === 'node' && service === manifest
     return needsNode ? { ...spec, nodeRange: service?.engines?.node ?? '*' } : spec
