@@ -1,6 +1,6 @@
 /** Counts the crashes of one version of a web process or a worker on this node. Pure. */
 
-/** A shorter run has ended early. */
+/** A run that is shorter than this counts as having ended early. */
 export const stableMs = 30_000
 /** Crashes that are further apart are not a loop. */
 const crashGapMsMax = 300_000
@@ -38,7 +38,7 @@ export class CrashTracker {
     this.#lastRanMs = ranMs
   }
 
-  /** fnd stops a run that has lasted this long. */
+  /** Records that fnd has stopped a run of this length. A stable run ends the series. */
   recordStop(ranMs: number): void {
     if (this.#isStable(ranMs)) this.#series = undefined
   }
@@ -49,7 +49,7 @@ export class CrashTracker {
     return hasRecovered ? undefined : this.#recent(nowMs)
   }
 
-  /** It must get well past the point at which it last crashed. */
+  /** A run is stable once it has lasted well past the point at which the last one crashed. */
   #isStable(upMs: number): boolean {
     return upMs >= Math.max(stableMs, 2 * this.#lastRanMs)
   }

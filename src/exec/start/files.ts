@@ -44,7 +44,7 @@ export function fetchFiles(bundles: FileSource): Step {
   }
 }
 
-/** The daemon stores variables on its disk, so a secret that is a file is no variable. */
+/** The Docker daemon stores variables on disk, so a secret that is a file is removed from them. */
 export const moveSecretsToFiles: Step = {
   run(spec) {
     const wanted = Object.entries(containerSettingsOf(spec)?.secretFiles ?? {})

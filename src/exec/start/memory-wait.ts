@@ -19,7 +19,8 @@ const pollMs = 200
 
 /** Rejects with `exec-no-room` if the command gets no memory. */
 export async function reserveWhenFree(wait: MemoryWait): Promise<Reservation> {
-  // It has passed `waitToReplace`, and its service is down until it has run.
+  // A release command with a volume was admitted by `waitToReplace` before its service stopped.
+  // Making it wait again would prolong the outage.
   const isAdmitted = wait.type === 'release' && wait.spec.volume !== undefined
   let reservation: Reservation | undefined
   await waitUntil(wait, () => {

@@ -7,7 +7,7 @@ interface RestartDelays {
   readonly firstMs: number
   readonly maxMs: number
   readonly resetAfterMs: number
-  /** The first exit after such a run has no delay. */
+  /** Whether the first exit after a run of `resetAfterMs` has no delay. */
   readonly isPromptAfterReset: boolean
 }
 
@@ -36,12 +36,12 @@ export class RestartTracker {
     return this.#failedStarts > 0
   }
 
-  /** When fnd may start it again without a call that waits for it. */
+  /** When fnd may start the process again if no call waits for it. */
   get dueMs(): number {
     return Math.max(this.#retryAtMs, this.#restartAtMs)
   }
 
-  /** Whether not even a call may start it, because a start has just failed. */
+  /** Whether not even a call may start the process, because a start has just failed. */
   isBackingOff(nowMs: number): boolean {
     return nowMs < this.#retryAtMs
   }
@@ -70,7 +70,7 @@ export class RestartTracker {
     this.#retryAtMs = 0
   }
 
-  /** A finished call shows that it works, however short its run is. */
+  /** A finished call shows that the process works, however short its run is. */
   recordServed(): void {
     this.#exits = 0
   }

@@ -20,21 +20,21 @@ export interface ServiceDriver extends Driver {
 export interface StartRequest {
   readonly spec: FnSpec
   readonly purpose: Purpose
-  /** The id under which its output is logged. */
+  /** The id under which the process's output is logged. */
   readonly id: string
   /** `web`, a worker's name such as `worker.1`, `release`, `exec`, or `command` for a schedule. */
   readonly process: string
-  /** The call under which all its output is logged. */
+  /** The call under which all output of the process is logged. */
   readonly callId?: string
-  /** A trial that only finds an image's mode. Every web service fails it, so it is not logged. */
+  /** A trial that only detects an image's mode. Every web service fails it, so it is not logged. */
   readonly isProbe?: boolean
   /** Cancels the waits of the start. */
   readonly signal: AbortSignal
-  /** Memory that the caller holds for it. Without that, a command reserves its own. */
+  /** Memory that the caller holds for the process. If absent, a command reserves its own. */
   readonly reservation?: Reservation | undefined
   /** How long a command may wait for memory. `onWait` gets a line for its caller. */
   readonly memoryWait?: { readonly timeoutMs: number; readonly onWait: (line: string) => void }
-  /** Replaces the ordinary access to its volume. */
+  /** Replaces the ordinary access to the function's volume. */
   readonly mount?: VolumeMount | undefined
   /** The hosts of a deploy that is being tried, which replace the stored ones. */
   readonly hosts?: readonly string[] | undefined
@@ -53,14 +53,14 @@ export interface Start {
   readonly driver: Driver
   /** Disposed of when the start fails, or else when the process has exited. */
   readonly resources: DisposableStack
-  /** False while it starts, and after its start has failed. */
+  /** False while the process starts, and after its start has failed. */
   readonly hasStarted: boolean
 }
 
 export interface Step {
-  /** It may wait for minutes. Such steps come first. */
+  /** The step may wait for minutes. Steps with this flag run first. */
   readonly isWait?: true
-  /** It runs again when the container of a trial goes on as an instance. */
+  /** The step runs again when the container of a trial goes on as an instance. */
   readonly runsAtTakeOver?: true
   /** Returns the spec with what the step adds. Rejects with `FndError`. */
   run(spec: StartSpec, start: Start): StartSpec | Promise<StartSpec>
@@ -68,7 +68,7 @@ export interface Step {
 
 type Launch<T> = (driver: ServiceDriver, spec: StartSpec) => Promise<T>
 
-/** Its methods reject with `FndError`, and then leave nothing behind. */
+/** The methods that start a process reject with `FndError`, and then leave nothing behind. */
 export class Starter {
   readonly #drivers: readonly ServiceDriver[]
   readonly #steps: readonly Step[]

@@ -17,7 +17,7 @@ type Connect = (spec: StartSpec) => Promise<StartSpec>
 export interface StartOrder {
   /** The name of a server that has to start first; undefined if there is none. */
   serverAwaitedBy(spec: FnSpec, process?: string): string | undefined
-  /** Resolves when there is none. Rejects with `FndError` if `signal` is aborted first. */
+  /** Resolves when no server is awaited. Rejects with `FndError` if `signal` is aborted first. */
   waitForServers(spec: StartSpec, signal: AbortSignal): Promise<void>
   /** On a node that stops or drains: resolves when the clients that leave it have stopped. */
   waitForClients(spec: FnSpec): Promise<void>
@@ -27,13 +27,13 @@ export interface StartOrder {
 
 export interface StepDeps {
   readonly bundles: FileSource
-  /** These two are built after the steps. */
+  /** `memory` and `order` are functions, because both are built after the steps. */
   readonly memory: () => NodeMemory
   readonly order: () => Pick<StartOrder, 'waitForServers'>
   readonly mountVolume: (spec: FnSpec, mayWait: boolean) => Promise<VolumeMount>
   /** Throws `FndError` if the app's rows are damaged, or if the node is in safe mode. */
   readonly checkNode: (spec: FnSpec) => void
-  /** Where it reaches this node. Undefined if the node stops before it listens. */
+  /** The URL of this node for the process. Undefined if the node stops before it listens. */
   readonly ownUrlFor: (spec: FnSpec) => Promise<string | undefined>
   readonly siteOf: (spec: FnSpec, hosts: readonly string[] | undefined) => Site
   readonly decryptSecrets: (spec: FnSpec) => FnSpec['env']
@@ -43,7 +43,7 @@ export interface StepDeps {
   readonly logs: StartLogs
 }
 
-/** Each result closes the log. */
+/** Disposing of a method's result closes the log. */
 export interface StartLogs {
   open(id: string, spec: StartSpec, callId: string | undefined): Disposable
   /** Holds the output back, and stores it at the end only if `hasFailed`. */
@@ -63,7 +63,7 @@ export function startStepsOf(deps: StepDeps): Step[] {
     { run: spec => ({ ...spec, env: deps.decryptSecrets(spec) }) },
     moveSecretsToFiles,
     { run: deps.connectRedis },
-    // It resolves references to ports in the config and in the secrets.
+    // This step resolves references to ports in the config and in the secrets.
     { run: deps.connectPorts },
     { run: deps.connectNetwork },
     openLog(deps),
