@@ -56,7 +56,7 @@ export class SiteCalls {
   }
 }
 
-/** Reports a bug. */
+/** Returns an `FndError` as it is. Any other error is reported as a bug and becomes `internal`. */
 function asError(cause: unknown, { spec }: ActiveCall): FndError {
   if (cause instanceof FndError) return cause
   reportFault(cause, { operation: 'call', app: spec.appName, fn: spec.fnName })

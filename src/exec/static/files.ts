@@ -26,9 +26,9 @@ import type { SiteSpec } from './spec.ts'
 export interface SiteRules {
   readonly headers: RuleTable<HeaderRule>
   readonly redirects: RuleTable<RedirectRule>
-  /** What only a private site serves. */
+  /** The paths that only a private site serves. */
   readonly closed: ClosedPaths
-  /** The size of both files. */
+  /** The size of `_headers` and `_redirects` together. */
   readonly bytes: number
 }
 

@@ -21,7 +21,7 @@ export interface ObjectDeps {
 }
 
 export interface StoredFile {
-  /** The tree in which it was found. */
+  /** The hash of the tree in which the file was found. */
   readonly hash: string
   readonly id: string
   readonly bytes: number
@@ -36,9 +36,9 @@ export interface ByteRange {
 const mib = 2 ** 20
 /** A file up to this size is kept in memory. A larger one is read in pieces. */
 const keptBytesMax = 256 * 1024
-/** A download holds one piece until its client takes it. All but the least size is budgeted. */
+/** A download holds one piece until its client takes it. Bytes beyond `min` need the budget. */
 const pieceBytes = { min: 16 * 1024, max: 512 * 1024 }
-/** The cache, and the files that have left it but are still being sent. */
+/** The limit on the cache together with files that have left it but are still being sent. */
 const liveBytesMax = 80 * mib
 /** Bounds the time that parsing takes. A page that `fnd deploy` wrote has about 16 kB. */
 const pageBytesMax = 2 * mib
@@ -57,7 +57,7 @@ export class Objects {
   /** The large files that were hashed since they last changed. */
   readonly #checked = new Cache<true>(4 * mib, () => 0)
   readonly #repairs = new Map<string, Promise<void>>()
-  /** However many downloads run, other work of the thread pool waits behind few reads. */
+  /** Limits parallel reads, so that other work of the thread pool never waits behind many. */
   readonly #reads = new Lanes(4)
 
   constructor(deps: ObjectDeps) {

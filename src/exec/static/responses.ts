@@ -6,7 +6,7 @@ import type { ByteRange, StoredFile } from './objects.ts'
 /** A response whose body is still to be read. */
 export interface Reply {
   readonly headers: readonly string[]
-  /** It has a page in place of a file that is missing. */
+  /** The response has a page in place of a file that is missing. */
   readonly isStandIn?: boolean
   readonly text?: string
   readonly file?: StoredFile
@@ -118,7 +118,7 @@ export function textReply(status: number, text: string, fields: Fields = {}): Re
   return { headers: headersOf(status, { ...own, ...fields }), text: `${text}\n` }
 }
 
-/** `''` if the request lacks it. */
+/** The value of a request header; `''` if the request lacks it. */
 export function fieldOf({ fields }: TriggerRequest, name: string): string {
   for (let at = 0; at < fields.length; at += 2) {
     if (fields[at] === name) return fields[at + 1] ?? ''

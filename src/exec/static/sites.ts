@@ -50,7 +50,7 @@ interface SiteRequest {
   readonly site: SiteSpec
   readonly rules: SiteRules
   readonly request: TriggerRequest
-  /** Within the site, and decoded. `''` if it is invalid. */
+  /** The path within the site, decoded; `''` if it is invalid. */
   readonly path: string
 }
 
@@ -163,7 +163,7 @@ export class Sites {
     return notFoundReply(await this.#files.at(site, '/404.html'), request)
   }
 
-  /** The file in another version, from which the visitor's page may be. */
+  /** Finds the asset in another version, from which the visitor's page may have come. */
   async #earlierAsset({ site, path }: SiteRequest): Promise<SiteFile | null> {
     const kind = assetKindOf(path)
     for (const hash of kind === undefined ? [] : this.#otherBundles(site, kind)) {

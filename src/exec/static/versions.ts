@@ -7,7 +7,7 @@ const dayMs = 86_400_000
 /** How long after a site's last change the assets of its earlier versions are served. */
 const keptMs: Readonly<Record<AssetKind, number>> = { code: 7 * dayMs, content: dayMs }
 
-/** The newest comes first, because a name without a hash may be in several of them. */
+/** The bundles whose assets are served, newest first, as a file name may be in several of them. */
 export function publishedBundles(
   versions: readonly Version[],
   sinceChangeMs: number,
