@@ -31,7 +31,7 @@ export interface FnSpec {
   readonly appName: string
   readonly image: string
   readonly memoryMb: number
-  /** It may exceed `memoryMb`, and use whatever its node has free. */
+  /** An instance may exceed `memoryMb`, and use whatever its node has free. */
   readonly hasNoMemoryLimit?: boolean
   /** The CPU limit of an instance, in thousandths of a core. */
   readonly milliCpus?: number | undefined
@@ -41,18 +41,18 @@ export interface FnSpec {
   readonly stopTimeoutS?: number
   /** App config, then fn config, then the reserved FN_* names, which win. */
   readonly env: Readonly<Record<string, string>>
-  /** Encrypted; they are added to `env` when an instance starts. */
+  /** Encrypted secrets, which are added to `env` when an instance starts. */
   readonly secrets?: readonly Secret[]
   /** The encrypted Redis password, if the instance gets `REDIS_URL` from this node. */
   readonly redis?: string
-  /** It has a volume or a private port. `policy.ts` says what follows from that. */
+  /** The function has a volume or a private port. `policy.ts` says what follows from that. */
   readonly holdsState?: boolean
   readonly volume?: VolumeSpec
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
-  /** It is a web service, so `timeoutMs` limits silence. */
+  /** The function is a web service, so `timeoutMs` limits the time without traffic on a call. */
   readonly isService?: boolean
-  /** Its calls are refused until `fnd start`. */
+  /** The function's calls are refused until `fnd start`. */
   readonly isStopped?: boolean
   /** Set together with `isStopped` if the service has ended by itself. */
   readonly isFinished?: boolean
@@ -74,7 +74,7 @@ export interface FnSpec {
   readonly isStandby?: boolean
   readonly route?: Pick<RouteSettings, 'path' | 'tmpMb'>
   readonly service?: ServiceSettings
-  /** The versions that fit, if it needs the host's Node. */
+  /** The versions of Node that fit, if the service needs the host's Node. */
   readonly nodeRange?: string
   /** For an image: the architecture that a node's daemon must have. */
   readonly architecture?: string
@@ -90,7 +90,7 @@ export interface FnSpec {
   readonly syslogUrl: string
 }
 
-/** The most memory that one of its processes can come to use. */
+/** The most memory that a process of the spec can come to use. */
 export function memoryLimitMbOf({ memoryMb, hasNoMemoryLimit }: FnSpec): number {
   return hasNoMemoryLimit ? Number.POSITIVE_INFINITY : memoryMb
 }
@@ -100,9 +100,9 @@ export interface StartSpec extends FnSpec {
   readonly purpose: Purpose
   /** `web`, a worker's name such as `worker.1`, `release`, `exec`, or `command` for a schedule. */
   readonly process: string
-  /** Set if it has a volume. */
+  /** Set if the function has a volume. */
   readonly mount?: VolumeMount
-  /** The files of its project that a container mounts. `copyTo` creates a directory with them. */
+  /** The project files that a container mounts. `copyTo` creates a directory with them. */
   readonly files?: {
     /** `path` is relative to the copy. */
     readonly mounts: readonly (FileMount & { readonly path: string; readonly isFile: boolean })[]
@@ -111,19 +111,22 @@ export interface StartSpec extends FnSpec {
   readonly secretFiles?: readonly { readonly target: string; readonly value: string }[]
   /** Opens a port in a container's network, given a process in that network. */
   readonly listenInside?: (pid: number) => Disposable | undefined
-  /** Set unless it has no network, or fnd cannot enter that. */
+  /** Set unless the process has no network, or fnd cannot enter its network. */
   readonly appNetwork?: InstanceNetwork
   /** Where visitors reach a web service now, for its health checks. */
   readonly site?: () => Site
-  /** Set if it is charged by its use. Gets the process as soon as it exists. */
+  /** Set if memory is charged by measured use. Receives the process as soon as it exists. */
   readonly onSpawn?: (process: MeasuredProcess) => void
-  /** Set with `onSpawn`: the memory that its heap is sized for, which fits the node. */
+  /** Set with `onSpawn`: the memory that the heap is sized for, at most the node's total. */
   readonly heapMb?: number
   /** Set for a service with private ports. */
   readonly hasTrigger?: boolean
-  /** Set if its `port` is private too, by `tcp` or `any-port`: whether visitors may use it now. */
+  /**
+   * Set if the service's `port` is also a private port, by `tcp` or `any-port`. Returns whether
+   * visitors may use that port now.
+   */
   readonly sharesPort?: () => boolean
-  /** Set for the instances and trials of a service, and for a service that runs once. */
+  /** Set for the instances and trials of a service, and for a job. */
   readonly progress?: StartProgress | undefined
   /**
    * Called if the process exits with 0 unasked, and has never listened on a port. The call comes
@@ -146,7 +149,7 @@ export interface UnansweredCheck {
 
 export interface Site {
   readonly scheme: 'http' | 'https'
-  /** The likeliest first. */
+  /** The host names, the likeliest first. */
   readonly hosts: readonly string[]
 }
 
@@ -164,11 +167,11 @@ export interface OutputSink {
 export interface Exit {
   readonly code: number | null
   readonly signal: string | null
-  /** The kernel or fnd's memory poll killed it for using more than `memoryMb`. */
+  /** The kernel or fnd's memory poll killed the process for using more than `memoryMb`. */
   readonly outOfMemory: boolean
-  /** The reason, if it was ended within its limit because the node had no memory left. */
+  /** The reason, if the process was ended within its limit because the node had no memory left. */
   readonly nodeMemory?: string
-  /** The result of the check, if it was stopped for no longer responding properly. */
+  /** The result of the health check, if the process was stopped for failing it. */
   readonly failedCheck?: string | undefined
 }
 
@@ -189,29 +192,29 @@ export function nodeMemoryText(detail: string): string {
 
 export interface MeasuredProcess {
   readonly released: Promise<Exit>
-  /** The memory that the kernel cannot take back from it; undefined if unavailable. */
+  /** The memory that the kernel cannot reclaim from the process; undefined if unavailable. */
   heldBytes(): number | undefined
-  /** The CPU time of all its processes so far; undefined if unavailable. */
+  /** The CPU time of the process and its children so far; undefined if unavailable. */
   cpuMs?(): number | undefined
-  /** A total that includes it and all other measured processes. Containers are in no total. */
+  /** A total that includes this and all other measured processes. Containers are in no total. */
   totalBytes?(): number
-  /** Stops it, with `reason` as the `nodeMemory` of its exit. */
+  /** Stops the process, with `reason` as the `nodeMemory` of its exit. */
   endForNode(reason: string, graceMs: number): void
 }
 
 /** The private ports of an instance. */
 export interface TcpPorts {
-  /** Where fnd connects; undefined unless it is one of them. */
+  /** The address at which fnd reaches `port`; undefined unless that is a private port. */
   addressOf(port: number): Address | undefined
   /** Where fnd connects for a check of its own, also to a port that is not private. */
   boundAddressOf(port: number): Address | undefined
   /** Aborted when the instance begins to stop, or has exited. */
   readonly stopping: AbortSignal
-  /** It has no port for HTTP, or that is a private port too and it has no trigger. */
+  /** The service has no HTTP port, or that port is also private and the service has no trigger. */
   readonly refusesCalls: boolean
   /**
-   * Whether its `port` has responded in HTTP. It is set with `any-port`, and for a port that is in
-   * `tcp` too while the service has a trigger.
+   * Whether the service's `port` has responded in HTTP. Set with `any-port`, and for a port that is
+   * in `tcp` too while the service has a trigger.
    */
   readonly speaksHttp?: boolean | undefined
   /** Updates `speaksHttp` if the port has been silent so far. That can take some seconds. */
@@ -239,11 +242,11 @@ export interface Instance {
   /** The status with which a web service responded while it started, if it got a request. */
   readonly status?: number
   /**
-   * If present, a failed call does not replace the instance, which holds files and sessions.
-   * This is called instead, and the instance stops by itself if its checks then fail.
+   * If present, a failed call does not replace the instance, which holds files and sessions. The
+   * runner calls `recheck` instead, and the instance stops by itself if its checks then fail.
    */
   recheck?(callTimeoutMs: number): void
-  /** Whether it passes its health check within this time. Never rejects. */
+  /** Whether the instance passes its health check within this time. Never rejects. */
   responds?(withinMs: number): Promise<boolean>
   /** For a service in a container: the beginning and the end of what it has printed. */
   output?(): string
@@ -295,6 +298,6 @@ export interface Isolation {
 export interface IsolationMeasure {
   readonly name: string
   readonly enforced: boolean
-  /** One sentence on how it is enforced, or why it is not. */
+  /** One sentence on how the measure is enforced, or why it is not. */
   readonly note: string
 }

@@ -24,7 +24,7 @@ interface Target {
   readonly spec: FnSpec
 }
 
-/** Locates the code of functions, and fetches it from other nodes. */
+/** What one instance of a function needs and offers, for placing its calls. */
 export interface InstanceSize
   extends Pick<FnSpec, 'memoryMb' | 'concurrency' | 'nodeRange' | 'architecture' | 'staticSite'> {
   /** For a service: what an instance counts against the node now, in place of `memoryMb`. */
@@ -245,7 +245,7 @@ export class CallCounter implements CallObserver {
   }
 
   refused(call: ActiveCall, code: ErrorCode): void {
-    // Such a call goes on waiting, and its whole wait is counted where it runs.
+    // A moved or queued call goes on waiting, and its whole wait is counted where it runs.
     const isWaiting = code === 'call-moved' || call.request.attempt !== undefined
     const waitMs = isWaiting ? undefined : call.waitMs(call.respondedMs)
     this.#byFn.get(call.spec.fnId)?.leave(waitMs, waitOutcomes[code] ?? 'error')

@@ -1,9 +1,9 @@
 /** What the drivers need to put an instance into the network of its app. `network/` provides it. */
 
 export interface InstanceNetwork {
-  /** Whether a container must be added before it starts, which takes a holder of its network. */
+  /** Whether a container must be added before it starts, which requires a holder of its network. */
   readonly needsHolder: boolean
-  /** Call it before the process runs any of the app's code. Throws a system error. */
+  /** Must be called before the process runs any of the app's code. Throws a system error. */
   addProcess(uid: number): NetworkedProcess | undefined
   /** Takes the container's network, or the reason why fnd cannot enter it. */
   addContainer(network: ContainerNetwork | string): Disposable | undefined
@@ -12,15 +12,15 @@ export interface InstanceNetwork {
 export interface NetworkedProcess extends Disposable {
   /** The file to mount at /etc/hosts; undefined for that of the host. */
   readonly hostsFile: string | undefined
-  /** Closes one of its ports on 127.0.0.1 to other apps. */
+  /** Closes a port of the process on 127.0.0.1 to other apps. */
   addPort(port: number): void
 }
 
 export interface ContainerNetwork {
-  /** Its IPv4 address. */
+  /** The container's IPv4 address. */
   readonly address: string | undefined
   readonly hostName?: string | undefined
-  /** Where fnd can write its /etc/hosts. */
+  /** Where fnd can write the container's /etc/hosts. */
   readonly hostsFile: string | undefined
   /** The sockets that `run` creates synchronously belong to this network. */
   enter<T>(run: () => T): T

@@ -78,7 +78,7 @@ export interface CutOff {
   /** Unfinished `waitUntil` tasks; 0 if the instance was killed after SIGTERM. */
   readonly tasks: number
   readonly afterMs: number
-  /** `limit`: it had all of its time. The others say why it had less. */
+  /** `limit`: the instance had all of its time. The other values say why it had less. */
   readonly cause: 'limit' | 'memory' | 'shutdown'
 }
 

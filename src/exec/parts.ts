@@ -20,19 +20,22 @@ export interface VolumeAccess {
   requireHome(route: FnRoute): Promise<number>
   /** Whether the spec may run on this node now. */
   admits(spec: FnSpec): boolean
-  /** Why it may not. `volume-busy` passes by itself. */
+  /** Why the volume may not be used on this node now. `volume-busy` is temporary. */
   refusalOf(volume: VolumeSpec): FndError | undefined
   /** Set if the volume's node has been lost, or is this one and stops. */
   failureOf(route: FnRoute): FndError | undefined
   /** Why this node last stopped everything that mounts the volume. */
   whyClosed(route: FnRoute): string | undefined
-  /** On the home: runs a command of a new version, while its service stops under all names. */
+  /**
+   * On the volume's home node: runs a command of a new version, while the service is stopped under
+   * its current and former names.
+   */
   alone<T>(route: ReleaseRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T>
 }
 
 /** A service as its deploy would leave it. */
 export interface ReleaseRoute extends FnRoute {
-  /** If the deploy renames it, it still runs under these. */
+  /** If the deploy renames the service, the names under which it still runs. */
   readonly formerNames?: readonly string[] | undefined
 }
 
@@ -47,7 +50,7 @@ export interface ExecParts {
   readonly probe: FunctionProbe
   readonly order: StartOrder
   readonly starter: Starter
-  /** Whether its containers go on running, because fnd stops only for an upgrade. */
+  /** Whether the spec's containers keep running, because fnd stops only for an upgrade. */
   staysRunning(spec: FnSpec, purpose: Purpose): boolean
   newId(): string
 }

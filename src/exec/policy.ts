@@ -19,32 +19,32 @@ export interface Policy {
    * instance, `on-copy` gets a copy of the volume, and with `none` the real start is checked.
    */
   readonly trial: 'reusable' | 'on-copy' | 'none'
-  /** It starts only when the servers of its app are ready. */
+  /** The process starts only when the servers of its app are ready. */
   readonly waitsForServers: boolean
-  /** It may wait for a volume that is closed for a moment, because nothing would start it again. */
+  /** The start may wait for a volume that is briefly closed, because nothing would retry it. */
   readonly waitsForVolume: boolean
-  /** When its output is stored. That of `fnd exec` may hold secrets. */
+  /** When the output is stored. The output of `fnd exec` may hold secrets. */
   readonly log: 'always' | 'if-start-fails' | 'never'
-  /** Other versions of it may get a share of the calls. */
+  /** Other versions of the function may get a share of the calls. */
   readonly allowsCanaries: boolean
   readonly hasFixedHostName: boolean
-  /** It gets the limit of open files that database servers expect. */
+  /** The process gets the limit of open files that database servers expect. */
   readonly needsManyFiles: boolean
-  /** Its replacement may start while it still runs. */
+  /** A replacement may start while the process still runs. */
   readonly mayOverlap: boolean
   /** The last instance gives way to no other start, on the node or within a quota. */
   readonly keepsLastInstance: boolean
-  /** It is the last to be ended when the node runs out of memory. */
+  /** The process is the last to be ended when the node runs out of memory. */
   readonly isEndedLast: boolean
   readonly oomScore: number
   /**
-   * It gets its stop signal and its whole timeout, even after a failure, at a shutdown, and while
-   * the Docker daemon does not respond. A kill would cost a database a recovery.
+   * The process gets its stop signal and its whole timeout, even after a failure, at a shutdown,
+   * and while the Docker daemon does not respond. A kill would cost a database a recovery.
    */
   readonly alwaysStopsGracefully: boolean
-  /** On a drained node it stops at once, and so before its servers. Others stay until idle. */
+  /** On a drained node the process stops at once, before its servers. Others stay until idle. */
   readonly leavesDrainedNode: boolean
-  /** Its container keeps running through a crash or an upgrade of fnd. */
+  /** The container keeps running through a crash or an upgrade of fnd. */
   readonly outlivesFnd: boolean
 }
 

@@ -66,7 +66,7 @@ export class Runner {
   readonly #options: RunnerOptions
   readonly #pool: Pool<ActiveCall>
   readonly #specs = new Map<string, FnSpec>()
-  /** Specs to forget once the pool has: until then it may still start them for waiting calls. */
+  /** Specs to forget once the pool has forgotten them. Until then it may start their instances. */
   readonly #retired = new Set<string>()
   readonly #lifecycle: InstanceLifecycle
   readonly #pins: Pins
@@ -170,8 +170,8 @@ export class Runner {
   }
 
   /**
-   * The size of another instance, for placement. It is no less than a node assumes that has never
-   * run one, so that the nodes agree on which of them has room.
+   * The size of another instance, for placement. The result is at least what a node that has never
+   * run the service assumes, so that the nodes agree on which of them has room.
    */
   needMbOf({ key, isService, memoryMb }: FnSpec): number {
     return isService ? Math.max(this.#pool.needMbOf(key) ?? 0, guessOf(memoryMb)) : memoryMb
@@ -211,7 +211,7 @@ export class Runner {
     return id === undefined ? undefined : (this.#lifecycle.running.get(id)?.instance ?? undefined)
   }
 
-  /** Those of the spec's instance that is ready, if there is one. */
+  /** The private ports of a ready instance of the spec, if there is one. */
   tcpPortsOf(key: string): TcpPorts | undefined {
     return this.allTcpPortsOf(key)[0]
   }
@@ -295,7 +295,10 @@ export class Runner {
     else if (!call.wasRecalled) call.request.onQueued?.(call)
   }
 
-  /** A rollout holds the calls of a volume back, but its new instance may wait for this one. */
+  /**
+   * A rollout holds back the calls of a function with a volume, but the start check of the new
+   * instance may be waiting for this very call.
+   */
   #mayBeAwaited({ spec }: ActiveCall, { code }: FndError): boolean {
     return code === 'volume-busy' && this.unansweredRequestOf(spec.key) !== undefined
   }
@@ -455,7 +458,7 @@ export class Runner {
       running.instance.recheck(call.spec.timeoutMs)
       verdict = 'keep'
     }
-    // The check of its start decides about an instance that has got calls early.
+    // An instance that got calls early is judged by its start check, and not by those calls.
     if (running.instance === null) verdict = 'keep'
     if (verdict === 'unfit') running.isUnfit = true
     if (outcome === 'timed-out') running.hasBlockedSeveral ||= this.#pool.blocksSeveral(running.id)
@@ -563,7 +566,7 @@ export class Runner {
     for (const call of this.#calls.copy()) call.limitDuration()
   }
 
-  /** Call it before stopping the instances of running calls, so that those learn the reason. */
+  /** Must be called before the instances of running calls stop, so that the calls learn why. */
   interrupt(isAffected: (call: ActiveCall) => boolean, reason: string): void {
     markInterrupted(this.#calls.copy().filter(isAffected), reason, this.#options.instances)
   }
