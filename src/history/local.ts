@@ -1,6 +1,6 @@
 /**
  * This node's history: the current minute in memory, and earlier ones in a file. Writes and queries
- * take turns, so a query finds each minute in exactly one of the two.
+ * share a lock, so a query finds each minute in exactly one of the two.
  */
 import { existsSync } from 'node:fs'
 import { FndError } from '../base/errors.ts'
@@ -40,7 +40,7 @@ export class LocalHistory {
   readonly #deps: LocalHistoryDeps
   #current: Minute
   #unsaved: Minute[] = []
-  readonly #turns = new Serial()
+  readonly #lock = new Serial()
   #queries = 0
   #isSaving = false
   /** True at first, because functions may have been deleted while this node was down. */
@@ -75,14 +75,14 @@ export class LocalHistory {
     this.#endMinute()
     if (this.#isSaving) return
     this.#isSaving = true
-    await this.#turns.run(() => this.#save())
+    await this.#lock.run(() => this.#save())
     this.#isSaving = false
   }
 
   /** Saves the minute in progress, before the node stops. */
   async flush(): Promise<void> {
     this.#endMinute()
-    if (this.#unsaved.length > 0) await this.#turns.run(() => this.#save())
+    if (this.#unsaved.length > 0) await this.#lock.run(() => this.#save())
   }
 
   /** Resolves with the result's rows. Rejects with `FndError` if it cannot be run now. */
@@ -91,7 +91,7 @@ export class LocalHistory {
       throw new FndError('busy', { detail: `${queriesMax} queries of the history are waiting` })
     this.#queries += 1
     try {
-      return await this.#turns.run(async () => {
+      return await this.#lock.run(async () => {
         const isWanted = ({ startMs }: Minute) => startMs >= query.fromMs && startMs < query.toMs
         const wanted = [...this.#unsaved, this.#current].filter(isWanted)
         const minutes = await rowsOf(wanted, (fnId, appId) => covers(query, fnId, appId))

@@ -37,8 +37,8 @@ export class LocalServers {
   readonly #containers = new Set<Container>()
   readonly #readings = new Map<Container, Promise<number[]>>()
   readonly #leaving = new WeakSet<TcpPorts>()
-  readonly #lastTurns = new WeakMap<TcpPorts, number>()
-  #turn = 0
+  readonly #lastPicks = new WeakMap<TcpPorts, number>()
+  #picks = 0
 
   constructor(deps: LocalServersDeps) {
     this.#deps = deps
@@ -74,9 +74,9 @@ export class LocalServers {
 
   /** Picks the instance for a connection, in round-robin order. */
   pick(target: Target): TcpPorts | undefined {
-    const turnOf = (one: TcpPorts) => this.#lastTurns.get(one) ?? 0
-    const [next] = this.#candidatesFor(target).sort((a, b) => turnOf(a) - turnOf(b))
-    if (next !== undefined) this.#lastTurns.set(next, ++this.#turn)
+    const lastPickOf = (one: TcpPorts) => this.#lastPicks.get(one) ?? 0
+    const [next] = this.#candidatesFor(target).sort((a, b) => lastPickOf(a) - lastPickOf(b))
+    if (next !== undefined) this.#lastPicks.set(next, ++this.#picks)
     return next
   }
 

@@ -52,7 +52,7 @@ export function sourceOf(dir: string, path: string): string {
  */
 const residentIdleMs = 90_000
 /** How long a short job waits for the previous one: about the time to start another thread. */
-const turnMsMax = 100
+const queueWaitMsMax = 100
 /**
  * The first cluster version that uses subvolumes. Before it, a node can be downgraded to a release
  * that cannot work in one.
@@ -75,7 +75,7 @@ export class Directories implements Disposable {
   readonly #resident = new VolumeThread(residentIdleMs)
   /** A stack of idle threads: the next job gets the last one. */
   readonly #idle: VolumeThread[] = [this.#resident]
-  readonly #turns = new Serial()
+  readonly #shortJobs = new Serial()
   readonly #staged = new Map<string, Staged>()
   /** Why the last pause had to check all files, by the name of the volume. */
   readonly #fullScans = new Map<string, string>()
@@ -115,7 +115,7 @@ export class Directories implements Disposable {
 
   /** Like `run`, but queued so that periodic checks share one thread. */
   readonly check: VolumeThread['call'] = (name, ...args) =>
-    this.#withThreadInTurn(thread => thread.call(name, ...args))
+    this.#withSharedThread(thread => thread.call(name, ...args))
 
   async changedAgoMs(volume: Volume): Promise<number> {
     return Date.now() - (await this.check('lastChangeMs', join(this.dirOf(volume), 'files')))
@@ -137,7 +137,7 @@ export class Directories implements Disposable {
       return captured || captureInPlace(job, reason => this.#reportFullScan(volume, reason))
     }
     // Only periodic snapshots compact, and nobody waits for those.
-    const taking = options.compacts ? this.#withThreadInTurn(take) : this.#withThread(take)
+    const taking = options.compacts ? this.#withSharedThread(take) : this.#withThread(take)
     const captured = await taking.catch(async error => {
       // The catalog may be damaged, and the next snapshot can do without it.
       const isSuspect =
@@ -300,12 +300,12 @@ export class Directories implements Disposable {
 
   /**
    * Runs short jobs one at a time, so that they share a thread. A job that takes longer than
-   * `turnMsMax` continues, but no longer holds up the queue.
+   * `queueWaitMsMax` continues, but no longer holds up the queue.
    */
-  #withThreadInTurn<T>(job: (thread: VolumeThread) => Promise<T>): Promise<T> {
+  #withSharedThread<T>(job: (thread: VolumeThread) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const start = () => this.#withThread(job).then(resolve, reject)
-      void this.#turns.run(() => withTimeout(systemClock, start(), turnMsMax))
+      void this.#shortJobs.run(() => withTimeout(systemClock, start(), queueWaitMsMax))
     })
   }
 

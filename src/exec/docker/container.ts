@@ -290,7 +290,7 @@ export class Container {
     if (this.pid === undefined) return 0
     const target: ShellTarget = {
       pid: this.pid,
-      request: act => this.#freezer.turns.run(() => this.#request(act, killTimeoutMs)),
+      request: act => this.#freezer.lock.run(() => this.#request(act, killTimeoutMs)),
       hasEnded: () => this.#hasEnded,
       note: line => void this.#deliver('stderr', Buffer.from(line)),
     }
@@ -374,7 +374,7 @@ export class Container {
     return thaw
   }
 
-  get freezer(): Pick<Freezer, 'requests' | 'turns' | 'onOutage'> {
+  get freezer(): Pick<Freezer, 'requests' | 'lock' | 'onOutage'> {
     return this.#freezer
   }
 

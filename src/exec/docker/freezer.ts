@@ -39,7 +39,7 @@ export class Freezer {
    * Runs pauses and starts of commands one at a time. Docker deadlocks if a container is paused
    * while a command starts in it.
    */
-  readonly turns = new Serial()
+  readonly lock = new Serial()
   /** Receives the reason why the container stays frozen, and undefined once it runs again. */
   onOutage: ((reason: string | undefined) => void) | undefined
   readonly #target: FreezerTarget
@@ -61,7 +61,7 @@ export class Freezer {
   async pause(): Promise<void> {
     // A late resume would let the container write during a snapshot.
     if (this.#resuming !== undefined) throw noResponse()
-    const pausing = this.turns.run(() => this.#change(handle => handle.pause()))
+    const pausing = this.lock.run(() => this.#change(handle => handle.pause()))
     try {
       if (!(await resolvesWithin(systemClock, pausing, responseMsMax))) throw noResponse()
       this.isPaused = true

@@ -11,8 +11,8 @@ import type { Fleet, PoolInstance } from './fleet.ts'
 import type { Inventory } from './inventory.ts'
 
 /** The minimum lifetime of a function's last instance, in ms and in multiples of its start time. */
-export const turnMs = 2000
-const turnStarts = 10
+export const lifetimeFloorMs = 2000
+const lifetimeStarts = 10
 /** How long calls must have waited before a function that has an instance claims another. */
 const backlogMs = 500
 /** How long an idle instance of a small app counts as in use, to prevent repeated starts. */
@@ -92,7 +92,7 @@ export class Fairness<C extends object> {
     const current = this.claimant
     if (current === undefined && deferred.size === 0) return
     if (current === undefined || !deferred.has(current) || !this.canClaim(current, nowMs)) {
-      const fleet = this.inTurn(deferred).find(one => this.#needsClaim(one, nowMs))
+      const fleet = this.byPriority(deferred).find(one => this.#needsClaim(one, nowMs))
       this.#claim = fleet && { fleet, takesLast: false, donors: new Set() }
     }
     const claim = this.#claim
@@ -114,7 +114,7 @@ export class Fairness<C extends object> {
    * The order in which functions get memory and starts: the claimant, those without any instance,
    * those of the app that holds least, and the one whose first call has waited longest.
    */
-  inTurn(fleets: ReadonlySet<Fleet<C>>): Fleet<C>[] {
+  byPriority(fleets: ReadonlySet<Fleet<C>>): Fleet<C>[] {
     const rank = (fleet: Fleet<C>) => (fleet === this.claimant ? -1 : Math.min(fleet.usable, 1))
     return Array.from(fleets).sort(
       (a, b) =>
@@ -144,7 +144,7 @@ export class Fairness<C extends object> {
     if (!this.#mayTake(claim.fleet, instance, this.#heldMb(fleet) - memoryOf(ofApp))) return
     if (fleet.usable <= this.#keptCount(fleet, claim.fleet, claim.takesLast)) return
     if (fleet.keepsLast && fleet.ready === 1) return
-    const lifetimeMsMin = Math.max(turnMs, turnStarts * (instance.readyMs - instance.startedMs))
+    const lifetimeMsMin = Math.max(lifetimeFloorMs, lifetimeStarts * (instance.readyMs - instance.startedMs))
     if (fleet.usable === 1 && nowMs - instance.readyMs < Math.min(lifetimeMsMin, this.#drainMsMax))
       return
     fleet.doom(instance)

@@ -520,8 +520,8 @@ export class Fleet<C extends object> {
     // No start is under way, so calls wait for memory, which another node may have.
     if (this.usable === 0) return Math.max(waitedMs, startMs)
     if (this.ready === this.#blocked) return startMs
-    const inTurn = (this.waiting + 1) / (this.usable * this.demand.concurrency)
-    return Math.max(waitedMs, inTurn * (this.runTime.ms ?? startMs))
+    const rounds = (this.waiting + 1) / (this.usable * this.demand.concurrency)
+    return Math.max(waitedMs, rounds * (this.runTime.ms ?? startMs))
   }
 
   /** Returns the input of `wantsStart`, and updates `pressedSinceMs`. */

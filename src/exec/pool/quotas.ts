@@ -29,7 +29,7 @@ interface Account<C extends object> {
 }
 
 /** The minimum lifetime of a function's last instance. */
-const turnMs = 2000
+const lifetimeFloorMs = 2000
 const unlimited = Number.POSITIVE_INFINITY
 
 export class Quotas<C extends object> {
@@ -150,9 +150,9 @@ export class Quotas<C extends object> {
     const first = this.#starved(fleet.demand.appId)
     if (first === undefined || streams > 0 || fleet.usable <= keptOf(fleet)) return false
     if (fleet.usable > 1) return true
-    // A function's last instance lives for at least `turnMs`, and serves the calls that came
+    // A function's last instance lives for at least `lifetimeFloorMs`, and serves the calls that came
     // earlier.
-    return running === 0 && nowMs - readyMs >= turnMs && sinceMsOf(first) < sinceMsOf(fleet)
+    return running === 0 && nowMs - readyMs >= lifetimeFloorMs && sinceMsOf(first) < sinceMsOf(fleet)
   }
 
   /**

@@ -179,10 +179,10 @@ export class Scaler<C extends object> {
   /** Gives the functions one start each, round-robin, until none wants or gets more. */
   #share(fleets: Set<Fleet<C>>, nowMs: number): void {
     if (fleets.size === 0) return
-    const inTurn = this.#fairness.inTurn(fleets)
+    const byPriority = this.#fairness.byPriority(fleets)
     for (let isAny = true; isAny; ) {
       isAny = false
-      for (const fleet of inTurn) {
+      for (const fleet of byPriority) {
         this.#deferred.delete(fleet)
         if (fleet.waiting === 0) continue
         if (this.#maybeStart(fleet, nowMs, fleet.oldestRunningMs(nowMs))) isAny = true

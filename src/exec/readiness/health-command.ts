@@ -79,7 +79,7 @@ async function spawn({ engine, container, command, timeoutMs, signal }: Run) {
 
 async function execute(run: Run): Promise<HealthResult> {
   const { engine, container, timeoutMs, signal } = run
-  const { id, reading } = await container.freezer.turns.run(() => spawn(run))
+  const { id, reading } = await container.freezer.lock.run(() => spawn(run))
   const deadlineMs = performance.now() + timeoutMs
   const output = await reading
   for (; !signal.aborted; await Bun.sleep(exitPollMs)) {

@@ -57,7 +57,7 @@ export class Adoption implements Disposable {
   readonly #writers: OutsideWriters
   readonly #rescued: RescuedFiles
   /** A lock, so that no set is taken twice: a volume may move to or from this node at any time. */
-  readonly #turns = new Serial()
+  readonly #lock = new Serial()
   readonly #delivering = new SingleFlight(() => this.#deliverAll())
   /** Why the last delivery failed, by the name of the volume. */
   #failures = new Map<string, string>()
@@ -115,7 +115,7 @@ export class Adoption implements Disposable {
         exec.specs.lendVolumePath(fnId, path)
       for (const set of sets.sort(mostWrittenFirst)) await this.#take(volume, path, set)
     }
-    await this.#turns.run(() => this.#writers.offer(fnId, path, placeAll))
+    await this.#lock.run(() => this.#writers.offer(fnId, path, placeAll))
   }
 
   [Symbol.dispose](): void {
@@ -212,13 +212,13 @@ export class Adoption implements Disposable {
           markTaken()
         }
       }
-      await this.#turns.run(() => this.#writers.offer(fnId, path, saveAll))
+      await this.#lock.run(() => this.#writers.offer(fnId, path, saveAll))
     }
   }
 
   async #sendToHome(volume: Volume): Promise<void> {
     await this.#saveWrittenFiles(volume)
-    await this.#turns.run(async () => {
+    await this.#lock.run(async () => {
       // A set that is too large for the home must not hold up the others.
       const errors: unknown[] = []
       for (const set of this.#setsOf(volume))

@@ -42,8 +42,8 @@ export class Reclaimer {
   readonly loan: BallastLoan
   readonly #deps: ReclaimerDeps
   /** A lock, because two concurrent plans would both delete snapshots for the same shortage. */
-  readonly #turns = new Serial()
-  readonly #relieving = new SingleFlight(() => this.#turns.run(() => this.#relieve()))
+  readonly #lock = new Serial()
+  readonly #relieving = new SingleFlight(() => this.#lock.run(() => this.#relieve()))
   /** When each volume last lost snapshots for lack of space, by its id. */
   readonly #thinnedMs = new Map<string, number>()
   /** A shortage is examined again at this time, or as soon as less space than this is spare. */
@@ -90,7 +90,7 @@ export class Reclaimer {
   async makeRoom(bytes: number): Promise<boolean> {
     const lackingBytes = () => bytes + this.marginBytes() - this.room().spareBytes
     if (lackingBytes() <= 0) return true
-    return this.#turns.run(async () => {
+    return this.#lock.run(async () => {
       await this.#freeUnused()
       if (lackingBytes() > 0) await this.#thin('older', lackingBytes() + worthwhileBytes)
       return lackingBytes() <= 0
@@ -100,7 +100,7 @@ export class Reclaimer {
   /** Makes room for files that are about to become live data, even by deleting last snapshots. */
   async relieveBefore(bytes: number): Promise<void> {
     if (this.room().spareBytes >= bytes + worthwhileBytes || (await this.makeRoom(bytes))) return
-    await this.#turns.run(() => this.#thin('all', bytes + worthwhileBytes - this.room().spareBytes))
+    await this.#lock.run(() => this.#thin('all', bytes + worthwhileBytes - this.room().spareBytes))
   }
 
   /** Rejects with `FndError`, whose code is `volume-changed` if the row has a newer revision. */

@@ -1,7 +1,7 @@
 /** Tests fairness between apps on a full node, by simulating a pool in steps of 10 ms. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
-import { idleGraceMs, turnMs } from '../../../src/exec/pool/fairness.ts'
+import { idleGraceMs, lifetimeFloorMs } from '../../../src/exec/pool/fairness.ts'
 import { type Demand, Pool, type PoolLimits, sweepMs } from '../../../src/exec/pool/pool.ts'
 import { seed as commitSeed } from '../../seed.ts'
 import { hello, limits } from './harness.ts'
@@ -226,8 +226,8 @@ test('apps take turns where only one instance fits', () => {
   const node = new Node({ a: { memoryMb: 512 }, b: { memoryMb: 512 } })
   node.load('a', 4, 50).run(1000).load('b', 4, 50).run(60_000)
   expect(node.refused).toEqual([])
-  expect(Math.max(...node.calls.map(({ waitedMs = 0 }) => waitedMs))).toBeLessThan(2 * turnMs)
-  expect(node.starts).toBeLessThanOrEqual(61_000 / turnMs + 1)
+  expect(Math.max(...node.calls.map(({ waitedMs = 0 }) => waitedMs))).toBeLessThan(2 * lifetimeFloorMs)
+  expect(node.starts).toBeLessThanOrEqual(61_000 / lifetimeFloorMs + 1)
 })
 
 test.each([0, 4, 8])('minimum instances cannot lock another app out, with %d callers', callers => {

@@ -49,7 +49,7 @@ export class Spawner {
       if (signal?.aborted) throw refusal('the start was cancelled')
       if (container.exit !== undefined) throw refusal('its container has stopped')
       const spawned = await this.#starts.run(() =>
-        container.freezer.turns.run(() => this.#spawnUnlessPaused(options)),
+        container.freezer.lock.run(() => this.#spawnUnlessPaused(options)),
       )
       if (spawned !== undefined) return spawned
       const waitedMs = performance.now() - startMs

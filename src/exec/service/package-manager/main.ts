@@ -43,8 +43,8 @@ function commandOf(request: Request): string {
     const path = `export PATH=${quote(bins.join(':'))}:"$PATH" INIT_CWD="$PWD"`
     return lines.length === 0 ? [] : [[path, ...exports, ...lines].join('\n')]
   }
-  const inTurn = tool === 'pnpm' ? inOrder(packages) : packages.map(one => [one])
-  const groups = (options.parallel ? [packages] : inTurn).map(group => group.flatMap(commandIn))
+  const ordered = tool === 'pnpm' ? inOrder(packages) : packages.map(one => [one])
+  const groups = (options.parallel ? [packages] : ordered).map(group => group.flatMap(commandIn))
   const commands = groups.flat()
   if (commands.length === 0 && !options.optional)
     throw new Refusal(`no workspace has a script "${name}"`)

@@ -36,8 +36,8 @@ export class Trees implements AsyncDisposable {
   /** Its tasks never overlap, so a sweep sees no half-written object or half-built tree. */
   readonly #writer = new DiskThread()
   readonly #reader = new DiskThread()
-  /** Commits and collections take turns, so that no tree loses the base that it has chosen. */
-  readonly #turns = new Serial()
+  /** Commits and collections run one at a time, so that no tree loses the base that it has chosen. */
+  readonly #lock = new Serial()
   /** The tree that may have been renamed into place, but is not durable yet. */
   #committing: string | undefined
   /** Settles when every object in the store is known to be intact. */
@@ -76,7 +76,7 @@ export class Trees implements AsyncDisposable {
   /** Stores the objects in `frames`, and the tree if that completes it. Rejects with `FndError`. */
   async receive(hash: string, frames: Frames, limits: BundleLimits): Promise<Missing> {
     await this.receiveObjects(hash, frames, limits)
-    return this.#recoverAfterFailure(this.#turns.run(() => this.#commit(hash, limits)))
+    return this.#recoverAfterFailure(this.#lock.run(() => this.#commit(hash, limits)))
   }
 
   /** Like `receive`, but does not build the tree. */
@@ -116,7 +116,7 @@ export class Trees implements AsyncDisposable {
   /** Checks a tree in full, and repairs it unless objects must be received again. */
   async repair(hash: string): Promise<void> {
     await this.#recover()
-    await this.#turns.run(async () => this.exists(hash) && this.#mend(hash, true))
+    await this.#lock.run(async () => this.exists(hash) && this.#mend(hash, true))
   }
 
   /** Creates `target` as a copy. Has its own thread, so that a start waits for nothing else. */
@@ -134,7 +134,7 @@ export class Trees implements AsyncDisposable {
     const { layout } = this
     if (!existsSync(layout.dir)) return []
     await this.#recover()
-    return this.#turns.run(async () => {
+    return this.#lock.run(async () => {
       // No `await` before the renames, or `touch` could run in between.
       const all = layout.list()
       const kept = all.filter(hash => referenced.has(hash) || !isDue(hash, layout.tree(hash)))
@@ -158,7 +158,7 @@ export class Trees implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isClosed = true
-    await Promise.allSettled([this.#recovery, this.#turns.settled()])
+    await Promise.allSettled([this.#recovery, this.#lock.settled()])
     this.#writer[Symbol.dispose]()
     this.#reader[Symbol.dispose]()
   }
