@@ -49,10 +49,13 @@ export interface ContainerServicesDeps extends CompletionDeps {
   readonly onNotice: (detail: string) => void
 }
 
+const shellLookupsMax = 256
+
 /** The methods reject with `FndError`, `DockerError` or a system error. */
 export class ContainerServices {
   readonly #deps: ContainerServicesDeps
-  readonly #hasShell = new WeakMap<ImageInfo, boolean>()
+  /** By image id. The lookup costs a container, which each run of a schedule would pay. */
+  readonly #hasShell = new Map<string, boolean>()
   readonly #readiness: ContainerReadiness
   readonly #imageIds = new Map<ServiceProcess, string>()
   /** The containers of instances and workers. */
@@ -257,9 +260,10 @@ export class ContainerServices {
   ): Promise<ServicePlan['command']> {
     if (spec.purpose !== 'schedule') return oneOffCommandOf(words, line)
     const hasShell =
-      this.#hasShell.get(image) ??
+      this.#hasShell.get(image.id) ??
       (await this.readImage(image, files => files.ownerOf('/bin/sh'))) !== undefined
-    this.#hasShell.set(image, hasShell)
+    if (this.#hasShell.size >= shellLookupsMax) this.#hasShell.clear()
+    this.#hasShell.set(image.id, hasShell)
     return scheduledCommandOf(line, hasShell, [...image.env, ...Object.keys(spec.env)])
   }
 
