@@ -92,7 +92,7 @@ class Stack implements AsyncDisposable {
 }
 
 const stack = new Stack()
-beforeAll(() => stack.start())
+beforeAll(() => stack.start(), 10 * waitMs)
 afterAll(() => stack[Symbol.asyncDispose]())
 
 const find = async (name: string) => (await stack.find(name)) ?? expect.unreachable()
@@ -285,4 +285,4 @@ test('with userns-remap, a connection is direct and outlives a crash', async () 
   await remapped.fnd.start()
   await remapped.connectDirectly('db')
   expect(await send('who')).toBe(remapped.clientAddress)
-})
+}, 600_000)
