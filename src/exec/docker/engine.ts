@@ -307,7 +307,7 @@ function withSignal(docker: Docker, signal: AbortSignal, version: string | undef
   const modem: Docker['modem'] = Object.create(docker.modem, { version: { value: version } })
   const dial = (...[options, callback]: Parameters<typeof modem.dial>) =>
     modem.dial(
-      { ...withBodyOutOfUrl(options), abortSignal: options.abortSignal ?? signal },
+      { ...withoutRepeatedOptions(options), abortSignal: options.abortSignal ?? signal },
       callback,
     )
   const bounded = Object.create(modem, { dial: { value: dial } })
@@ -316,8 +316,11 @@ function withSignal(docker: Docker, signal: AbortSignal, version: string | undef
 
 type DialOptions = Parameters<Docker['modem']['dial']>[0]
 
-/** dockerode repeats a container's options in the URL, with its secrets, and podman logs URLs. */
-function withBodyOutOfUrl(request: DialOptions): DialOptions {
+/** dockerode sends the options of a request both in its URL and as its body. */
+function withoutRepeatedOptions(request: DialOptions): DialOptions {
+  // podman would pass the body on to the container's stdin, ahead of the real input.
+  if (request.path.endsWith('/attach?')) return { ...request, file: Buffer.alloc(0) }
+  // A new container's options include its secrets, and podman logs URLs.
   if (!request.path.startsWith('/containers/create')) return request
   const { name, platform, ...body } = Object(request.options)
   const query = { ...(name && { name }), ...(platform && { platform }) }

@@ -102,6 +102,26 @@ describe.each([
     expect(await responseOf(fn.url)).toBe('ran\n')
   })
 
+  test('a program reads exactly the input that it is sent', async () => {
+    await using node = openNode(daemon)
+    const { id } = await daemon.docker.createContainer({
+      Image: await loaded('closed-tmp'),
+      Entrypoint: ['/busybox', 'cat'],
+      OpenStdin: true,
+      StdinOnce: true,
+      HostConfig: { NetworkMode: 'none' },
+    })
+    const stdout = new ContainerStdio()
+    const { engine } = node
+    const container = new Container({ engine, id, instanceId: id, output: new Collector(), stdout })
+    await container.start()
+    const stdin = stdinOf(container.stdin)
+    await stdin.write(Buffer.from('rows'))
+    stdin.end()
+    expect(await new Response(stdout.stdout).text()).toBe('rows')
+    await container.removed
+  })
+
   test('output is complete when the program has exited before its input is written', async () => {
     await using node = openNode(daemon)
     const { id } = await daemon.docker.createContainer({
