@@ -117,6 +117,16 @@ describe.each([
     },
   )
 
+  if (from === 'the host') {
+    test('a background process that writes to a stalled receiver holds up nothing', async () => {
+      const stalled = Promise.withResolvers<void>()
+      const { result } = await enter('yes & sleep 0.5', { onOutput: () => stalled.promise })
+      expect(await (await enter('sleep 4')).result).toMatchObject({ code: 0 })
+      stalled.resolve()
+      expect(await result).toMatchObject({ kind: 'exit', code: 0 })
+    })
+  }
+
   test('a stop ends its children and daemons, and no other command', async () => {
     const [own, foreign] = [uniqueSeconds(), uniqueSeconds()]
     const { command } = await enter(`trap '' TERM; ${sleepersLine(own)}`, { user: 'node' })

@@ -6,6 +6,7 @@ import type { CommandInput } from '../../process/stdio.ts'
 import { isOperational } from '../failures.ts'
 import { stdinOf } from '../stdio/container-stdio.ts'
 import { containerOutOfMemoryKills, isInContainer } from '../usage.ts'
+import type { ProcessState } from './output.ts'
 import type { CommandProcesses, Signal } from './processes.ts'
 import type { Spawned, Spawner } from './spawn.ts'
 
@@ -95,7 +96,7 @@ export class EnteredCommand {
   async #supervise(): Promise<EnteredEnd> {
     const { output, stream } = this.#spawned
     const { onOutput, awaitsBackground } = this.#options
-    void output.readAheadAfterExit(() => this.#mayHaveExited())
+    void output.readAheadAfterExit(() => this.#stateNow())
     const delivered = output.deliverTo(onOutput)
     await output.closed
     const end = await this.#findEnd()
@@ -117,12 +118,13 @@ export class EnteredCommand {
     return (await this.#processes.areRunning().catch(messageOf)) === true
   }
 
-  async #mayHaveExited(): Promise<boolean> {
+  async #stateNow(): Promise<ProcessState> {
     const { pid } = this.#spawned
     const { container } = this.#spawner
-    if (pid > 0 && container.pid !== undefined) return !isInContainer(pid, container.id)
+    if (pid > 0 && container.pid !== undefined)
+      return isInContainer(pid, container.id) ? 'running' : 'exited'
     const state = await withTimeout(systemClock, this.#inspect(), inspectWaitMs)
-    return typeof state !== 'object' || !state.Running
+    return typeof state === 'object' && state.Running ? 'running' : 'unknown'
   }
 
   async #findEnd(): Promise<EnteredEnd> {

@@ -1,12 +1,14 @@
 /**
  * Reads the output of an exec with backpressure. Two seconds after the process has exited, Docker
- * discards what it has not sent yet, and still reports exit code 0. So the rest is read into memory
- * as soon as the process may be gone, however slow the receiver is.
+ * discards what it has not sent yet, and still reports exit code 0. It also handles no other event
+ * of the container until its last write is read. So the rest is read into memory as soon as the
+ * process may be gone, however slow the receiver is.
  */
 import type { Duplex } from 'node:stream'
 import type { OutputReceiver } from '../../process/child.ts'
 import { Frames } from '../frames.ts'
 
+export type ProcessState = 'running' | 'exited' | 'unknown'
 type Piece = Parameters<OutputReceiver>
 
 const runningBytesMax = 256 * 1024
@@ -81,13 +83,16 @@ export class ExecOutput {
     return text.trim()
   }
 
-  /** Lifts the backpressure whenever `mayHaveExited` says so, until the stream is closed. */
-  async readAheadAfterExit(mayHaveExited: () => Promise<boolean>): Promise<void> {
+  /** Lifts the backpressure unless the process is running, until the stream is closed. */
+  async readAheadAfterExit(stateNow: () => Promise<ProcessState>): Promise<void> {
     while (!this.#isClosed) {
       await Bun.sleep(exitPollMs)
       if (this.#heldBytes <= runningBytesMax) continue
-      this.#bytesMax = (await mayHaveExited()) ? exitedBytesMax : runningBytesMax
+      const state = await stateNow()
+      this.#bytesMax = state === 'running' ? runningBytesMax : exitedBytesMax
       if (this.#heldBytes <= this.#bytesMax) this.#stream.resume()
+      // Only a background process can still be writing, and it must not hold up the daemon.
+      else if (state === 'exited') this.#stream.destroy()
     }
   }
 }
