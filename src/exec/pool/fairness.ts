@@ -144,7 +144,10 @@ export class Fairness<C extends object> {
     if (!this.#mayTake(claim.fleet, instance, this.#heldMb(fleet) - memoryOf(ofApp))) return
     if (fleet.usable <= this.#keptCount(fleet, claim.fleet, claim.takesLast)) return
     if (fleet.keepsLast && fleet.ready === 1) return
-    const lifetimeMsMin = Math.max(lifetimeFloorMs, lifetimeStarts * (instance.readyMs - instance.startedMs))
+    const lifetimeMsMin = Math.max(
+      lifetimeFloorMs,
+      lifetimeStarts * (instance.readyMs - instance.startedMs),
+    )
     if (fleet.usable === 1 && nowMs - instance.readyMs < Math.min(lifetimeMsMin, this.#drainMsMax))
       return
     fleet.doom(instance)

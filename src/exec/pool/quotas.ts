@@ -152,7 +152,9 @@ export class Quotas<C extends object> {
     if (fleet.usable > 1) return true
     // A function's last instance lives for at least `lifetimeFloorMs`, and serves the calls that came
     // earlier.
-    return running === 0 && nowMs - readyMs >= lifetimeFloorMs && sinceMsOf(first) < sinceMsOf(fleet)
+    return (
+      running === 0 && nowMs - readyMs >= lifetimeFloorMs && sinceMsOf(first) < sinceMsOf(fleet)
+    )
   }
 
   /**

@@ -226,7 +226,9 @@ test('apps take turns where only one instance fits', () => {
   const node = new Node({ a: { memoryMb: 512 }, b: { memoryMb: 512 } })
   node.load('a', 4, 50).run(1000).load('b', 4, 50).run(60_000)
   expect(node.refused).toEqual([])
-  expect(Math.max(...node.calls.map(({ waitedMs = 0 }) => waitedMs))).toBeLessThan(2 * lifetimeFloorMs)
+  expect(Math.max(...node.calls.map(({ waitedMs = 0 }) => waitedMs))).toBeLessThan(
+    2 * lifetimeFloorMs,
+  )
   expect(node.starts).toBeLessThanOrEqual(61_000 / lifetimeFloorMs + 1)
 })
 
