@@ -1413,7 +1413,7 @@ export const mutations: readonly Mutation[] = [
     'UDP gets no label',
     ['udp'],
     'src/network/rulesets.ts',
-    '[isUdp, isIpv4, labelByAddress], ',
+    '[isUdp, isIpv4, labelByAddress],',
     '',
   ),
   singleEdit(

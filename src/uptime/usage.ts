@@ -1,4 +1,4 @@
-/** Measures the memory and CPU use of services on all nodes. Nothing is sampled until somebody asks. */
+/** Measures the memory and CPU use of services on all nodes, only when somebody asks. */
 import * as is from '../base/shape.ts'
 import { sleep } from '../base/time/wait.ts'
 import { inBody, inHead } from '../cluster/link/formats.ts'

@@ -98,8 +98,8 @@ export class Freezer {
   }
 
   /**
-   * A `docker exec` that starts during the pause is frozen while the daemon holds a lock for it, and
-   * the daemon then never executes the resume. Only thawing the cgroup ends that deadlock.
+   * A `docker exec` that starts during the pause is frozen while the daemon holds a lock for it,
+   * and the daemon then never executes the resume. Only thawing the cgroup ends that deadlock.
    */
   async #resumeWithWatchdog(pausing: Promise<void> | undefined): Promise<void> {
     const { cgroup } = this.#target

@@ -150,8 +150,8 @@ export class Quotas<C extends object> {
     const first = this.#starved(fleet.demand.appId)
     if (first === undefined || streams > 0 || fleet.usable <= keptOf(fleet)) return false
     if (fleet.usable > 1) return true
-    // A function's last instance lives for at least `lifetimeFloorMs`, and serves the calls that came
-    // earlier.
+    // A function's last instance lives for at least `lifetimeFloorMs`, and serves the calls that
+    // came earlier.
     return (
       running === 0 && nowMs - readyMs >= lifetimeFloorMs && sinceMsOf(first) < sinceMsOf(fleet)
     )

@@ -5,7 +5,7 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { Ledger, ledgerFiles } from '../../volumes/ledger.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
-test('upgraded nodes go back to the last release, and keep what was written meanwhile', async () => {
+test('upgraded nodes go back to the last release, and lose no write', async () => {
   const released = await binaryOf(releaseOf('a25ffae'))
   await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' }, released)
   const [first, second] = [cluster.node(0), cluster.node(1)]

@@ -36,7 +36,7 @@ export class Trees implements AsyncDisposable {
   /** Its tasks never overlap, so a sweep sees no half-written object or half-built tree. */
   readonly #writer = new DiskThread()
   readonly #reader = new DiskThread()
-  /** Commits and collections run one at a time, so that no tree loses the base that it has chosen. */
+  /** Commits and collections run one at a time, so that no tree loses its chosen base. */
   readonly #lock = new Serial()
   /** The tree that may have been renamed into place, but is not durable yet. */
   #committing: string | undefined
