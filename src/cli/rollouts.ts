@@ -167,9 +167,8 @@ export async function withRolloutFailure(
 }
 
 function rollbackHints(failed: readonly RolloutStatus[]): string[] {
-  return failed
-    .flatMap(one => rollbackCommand(one) ?? [])
-    .map(command => `to return to the version that runs: ${command}`)
+  const commands = failed.flatMap(one => rollbackCommand(one) ?? [])
+  return commands.length === 0 ? [] : [`to return to the version that runs: ${commands.join(' && ')}`]
 }
 
 function volumeNotes(failed: readonly RolloutStatus[]): string[] {

@@ -15,7 +15,9 @@ export function failedWarning(route: FnRoute): Warning {
     subject: path,
     code: 'rollout-failed',
     message: `${path} keeps its earlier code and config, because its last change or restart failed: ${route.rollout?.failure?.reason}`,
-    hint: `read fnd logs ${shellWord(path)}; then correct or undo the change, or try again: fnd restart ${shellWord(path)}`,
+    hint: route.rollout?.failure?.isSkipped
+      ? 'read the logs of that member; then correct or undo the change for the whole group'
+      : `read fnd logs ${shellWord(path)}; then correct or undo the change, or try again: fnd restart ${shellWord(path)}`,
     expected: true,
   }
 }

@@ -191,9 +191,16 @@ export class VolumeReports {
     const { reconciler, space, setAside, users, view, dirs } = this.#service
     const warnings: Warning[] = setAside.map(({ name, dir }) => ({
       code: 'volume-set-aside',
-      message: `${dir} is a former copy of the volume ${name}, set aside with its newer writes`,
       subject: dir,
-      hint: rescueHint(view.get(name), dir),
+      ...(this.#service.placement.groupOf(name) === undefined
+        ? {
+            message: `${dir} is a former copy of the volume ${name}, set aside with its newer writes`,
+            hint: rescueHint(view.get(name), dir),
+          }
+        : {
+            message: `${dir} has the former files of the member ${name}`,
+            hint: 'delete it once all members of the group are up',
+          }),
       expected: true,
     }))
     for (const [name, home] of reconciler.homes) {

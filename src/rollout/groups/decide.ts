@@ -137,6 +137,12 @@ export function irreplaceableOn(members: readonly Member[], volume: string): Mem
   )
 }
 
+/** The other members that are not up, if the one on this volume is. The quorum may depend on it. */
+export function missingBeside(members: readonly Member[], volume: string): Member[] {
+  if (!members.some(one => one.volume === volume && one.condition === 'up')) return []
+  return members.filter(one => one.volume !== volume && one.condition !== 'up')
+}
+
 /** Moves the group's primary behind the last of its other members in `fns`. */
 export function withPrimaryLast<F extends { readonly id: string }>(
   fns: readonly F[],

@@ -2,7 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { irreplaceableOn } from '../../rollout/groups/decide.ts'
+import { irreplaceableOn, type Member, missingBeside } from '../../rollout/groups/decide.ts'
 import type { NodeVolumes } from '../node-volumes.ts'
 import { replaceHint } from './warnings.ts'
 
@@ -55,17 +55,25 @@ export async function planReplacement(
       : 'first bring another member up'
     throw refusal(`no other member has a volume from which ${name} could be filled; ${remedy}`)
   }
-  const needed = irreplaceableOn(await deps.groups.read(users.members.of(name)), name)
-  if (needed !== undefined) {
-    const role = needed.isPrimary ? 'the primary' : 'the only member that runs'
-    const remedy = `to replace it all the same, first run: fnd stop ${shellWord(needed.path)}`
-    throw refusal(`${needed.path} is ${role}, and may have the newest data; ${remedy}`)
-  }
+  checkIsDispensable(await deps.groups.read(users.members.of(name)), name)
   const nodes = await placement.nodesFor(name)
   const [best] = nodes
   if (best === undefined) throw refusal(`no active node can run ${name}; see fnd nodes`)
   const home = nodes.find(one => one === view.get(name)?.home) ?? best
   return placement.countOn(home, name) === placement.countOn(best, name) ? home : best
+}
+
+function checkIsDispensable(members: readonly Member[], volume: string): void {
+  const needed = irreplaceableOn(members, volume)
+  const { path = volume } = needed ?? members.find(one => one.volume === volume) ?? {}
+  const remedy = `to replace it all the same, first run: fnd stop ${shellWord(path)}`
+  if (needed !== undefined) {
+    const role = needed.isPrimary ? 'the primary' : 'the only member that runs'
+    throw refusal(`${path} is ${role}, and may have the newest data; ${remedy}`)
+  }
+  const missing = missingBeside(members, volume).map(one => one.path)
+  if (missing.length > 0)
+    throw refusal(`${path} is up, and the group already lacks ${missing.join(', ')}; ${remedy}`)
 }
 
 /** Resolves with why a volume cannot be used, if it cannot. */

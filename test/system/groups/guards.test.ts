@@ -18,6 +18,20 @@ test('an emptied member is no copy until it has been up', async () => {
   await until(async () => (await user.run(replace)).code === 0, 'db1 counts as a copy')
 }, 400_000)
 
+test('a member that is up is not replaced while another is missing', async () => {
+  await using fnd = new Fnd()
+  await fnd.start()
+  using user = new GroupProject(fnd)
+  user.describe()
+  await user.ok('deploy')
+  await user.ok('stop shop/db3')
+  expect(await user.fails('volumes replace shop/db2 --yes')).toContain('already lacks shop/db3')
+  expect(await user.ok('volumes replace shop/db3 --yes')).toContain('fnd start shop/db3')
+  const { subject, hint } = await until(() => user.warning('volume-set-aside'), 'it is set aside')
+  expect(hint).not.toContain('rescue')
+  expect(await user.fails(`volumes rescue shop/db3 ${subject}`)).toContain('--yes')
+}, 400_000)
+
 test('the release command of the primary is the last', async () => {
   await using fnd = new Fnd()
   await fnd.start()

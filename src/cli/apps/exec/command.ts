@@ -95,9 +95,10 @@ async function follow(
     else if (line.event === 'exit') throw new CommandExit(line.code, exitNoteOf(line, name))
     else await terminal.write(Buffer.from(line.data, 'base64'), line.event)
   }
+  const unless = verb === 'enter' ? '; if fnd has crashed, it runs on until fnd is back' : ''
   throw (
     (await input.refusal()) ??
-    new CliError('unreachable', 'the connection was lost, which stops the command', {
+    new CliError('unreachable', `the connection was lost, which stops the command${unless}`, {
       hint: 'check how far it got before you run it again',
     })
   )

@@ -1,7 +1,10 @@
 /** `fnd volumes replace` */
 
 import { CliError } from '../../../base/cli-error.ts'
+import { shellWord } from '../../../base/shell-word.ts'
+import { stoppedSetting } from '../../../model/services/stopped.ts'
 import { confirmLoss } from '../../confirm.ts'
+import { findExisting } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { requireShared } from './find.ts'
 
@@ -21,10 +24,13 @@ export async function replaceMember(
     await confirmLoss(terminal, 'replacing a member', name)
   }
   const result = await client.request('POST /fnd/v1/volumes/:app/:fn/replace', names)
+  const { fn } = await findExisting(client, { app: names.app, name: names.fn })
+  const next =
+    fn?.annotations?.[stoppedSetting] === undefined
+      ? 'fnd status shows when it is up'
+      : `start it with: fnd start ${shellWord(name)}`
   await session.print(
     { function: volume.function, ...result },
-    () =>
-      `${name} has an empty volume on ${result.node_name} (node ${result.node}); ` +
-      'fnd status shows when it is up',
+    () => `${name} has an empty volume on ${result.node_name} (node ${result.node}); ${next}`,
   )
 }

@@ -6,7 +6,7 @@ import { shellWord } from '../../../base/shell-word.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
 import { describeUndo } from '../../../volumes/copying/outcome.ts'
 import { switchFns } from '../../changes.ts'
-import { confirmOnTerminal } from '../../confirm.ts'
+import { confirmLoss, confirmOnTerminal } from '../../confirm.ts'
 import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, listVolumes, requireShared } from './find.ts'
@@ -37,7 +37,12 @@ export async function rescueVolume(
   }
   for (const path of missing)
     terminal.note(`warning: ${dir} has no ${path}, so the rescue removes its present files`)
-  if (!yes) {
+  if (volume.replica_group !== undefined) {
+    terminal.note(
+      `warning: ${name} is a member of a replica group. With older files it forgets what it has promised the others, which can damage the whole group.`,
+    )
+    if (!yes) await confirmLoss(terminal, 'rescuing a member', name)
+  } else if (!yes) {
     const move = isCurrent ? ' The volume leaves its home, which must be down.' : ''
     const loss = `All files of ${name} are replaced with those in ${dir}, after a snapshot.${move}`
     await confirmOnTerminal(terminal, loss, name)

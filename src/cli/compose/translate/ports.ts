@@ -96,17 +96,21 @@ function publishAdvice(
   const { type } = published.ports
   const entries = own.publish ? own.publish.split(',') : []
   const labels: string[] = []
-  for (const { entry, label } of closed) {
+  let isOnlyBound = true
+  for (const { entry, label, isLocal } of closed) {
     if (entry === undefined || type.read([...entries, entry].join()) === undefined) continue
     entries.push(entry)
     labels.push(label)
+    isOnlyBound &&= isLocal
   }
   if (labels.length === 0) return undefined
   const line = `publish: [${entries.map(one => `'${one}'`).join(', ')}]`
   const where =
     Object.keys(own).length === 0 ? `to the service: x-fnd: {${line}}` : `under its x-fnd: ${line}`
   const verb = own.publish ? 'write this' : 'add this line'
-  return `${name}: to open ${labels.length === 1 ? 'port' : 'ports'} ${labels.join(', ')} on every node, ${verb} ${where}`
+  const ports = `${labels.length === 1 ? 'port' : 'ports'} ${labels.join(', ')}`
+  const place = isOnlyBound ? 'at that address of the nodes' : 'on every node'
+  return `${name}: to open ${ports} ${place}, ${verb} ${where}`
 }
 
 /** The TCP ports in `ports`, which get an address for tunnels. */
