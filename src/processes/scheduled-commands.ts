@@ -215,14 +215,14 @@ function failIfOverdue({ dueMs }: CommandRun, refusal: FndError): undefined {
   return undefined
 }
 
-function endOf(result: CommandResult): CommandEnd {
+export function endOf(result: CommandResult): CommandEnd {
   if ('cutOff' in result) {
     const { cutOff, isPlanned } = result
     return isPlanned ? interrupted(cutOff) : { error: `The command was cut off, because ${cutOff}` }
   }
   const { exit, stopReason } = result
   if (exit.nodeMemory !== undefined) return interrupted(nodeMemoryReason)
-  // It may exit with 0 on its stop signal, although its work is not done.
+  // The command may exit with 0 on its stop signal, although its work is not done.
   if (stopReason !== undefined) return interrupted(stopReason)
   if (exit.outOfMemory) return { error: 'The command ran out of memory; raise --memory' }
   return { error: exit.code === 0 ? '' : `The command ended with ${exitText(exit)}` }

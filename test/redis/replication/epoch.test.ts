@@ -1,5 +1,6 @@
 /** When an epoch releases the answer to a read. */
 import { expect, test } from 'bun:test'
+import { hiddenRangesVersion } from '../../../src/redis/data/ordered-rows.ts'
 import { trialWork } from '../../../src/redis/data/work.ts'
 import { Epoch, type EpochDeps, type ThreadEvents } from '../../../src/redis/replication/epoch.ts'
 import { pauseVersion } from '../../../src/redis/replication/messages.ts'
@@ -7,7 +8,7 @@ import type { RedisDb } from '../../../src/store/redis/db.ts'
 import { noBatch } from '../../../src/store/redis/entry.ts'
 import { limits } from './executor.ts'
 
-function openEpoch() {
+function openEpoch(clusterVersion = pauseVersion) {
   const position = { index: 1, epoch: 1, leader: 1, sequence: 0, nowMs: 0, hash: 0n }
   const reads: Parameters<EpochDeps['member']['read']>[0][] = []
   const proposals: Parameters<EpochDeps['member']['propose']>[1][] = []
@@ -18,7 +19,7 @@ function openEpoch() {
     timers.add(timer)
     return () => void timers.delete(timer)
   }
-  const started = { turns: 0 }
+  const started = { turns: 0, mayHideRanges: undefined as boolean | undefined }
   let nowMs = 0
   let thread: ThreadEvents | undefined
   const deps: EpochDeps = {
@@ -34,12 +35,15 @@ function openEpoch() {
     trialWork,
     apps: () => new Map(),
     spareBytes: () => 0,
-    clusterVersion: () => pauseVersion,
+    clusterVersion: () => clusterVersion,
     onFault: reportError,
     startThread: (_, events) => {
       thread = events
       return {
-        post: () => void started.turns++,
+        post: ({ mayHideRanges }) => {
+          started.turns++
+          started.mayHideRanges = mayHideRanges
+        },
         adopt: () => {},
         runLong: () => {},
         stop: () => noBatch,
@@ -108,4 +112,15 @@ test('reads get no earlier time than a turn saw, although the wall clock has gon
   const { epoch, endTurn } = openEpoch()
   endTurn(0, '', 'time', 5000)
   expect(epoch.nowMs).toBe(5000)
+})
+
+test('the executor hides ranges only once every member understands them', () => {
+  const versions = [hiddenRangesVersion - 1, hiddenRangesVersion]
+  const told = versions.map(version => {
+    const { started, endTurn, waitBriefly } = openEpoch(version)
+    endTurn(0, '', '')
+    waitBriefly()
+    return started.mayHideRanges
+  })
+  expect(told).toEqual([false, true])
 })

@@ -1,0 +1,25 @@
+import { expect, test } from 'bun:test'
+import type { VolumeWriter } from '../../src/exec/files/volume.ts'
+import { VolumeGate } from '../../src/volumes/gate.ts'
+
+test('a snapshot freezes every service that shares the volume, and then thaws them', async () => {
+  const gate = new VolumeGate()
+  const frozen = new Set<string>()
+  for (const user of ['web', 'worker']) {
+    const writer: VolumeWriter = {
+      stopReason: undefined,
+      released: new Promise(() => undefined),
+      stop: async () => undefined,
+      async freeze() {
+        frozen.add(user)
+        return { [Symbol.asyncDispose]: async () => void frozen.delete(user) }
+      },
+    }
+    gate.add(user, writer, 0)
+  }
+  let during: string[] = []
+  await gate.frozen(async () => {
+    during = [...frozen]
+  })
+  expect([during, [...frozen]]).toEqual([['web', 'worker'], []])
+})
