@@ -59,11 +59,18 @@ export function hasTcpPorts({ annotations }: Pick<Fn, 'annotations'>): boolean {
   return annotations[tcpSetting] !== undefined
 }
 
+/** Caches `tcpPortsOf`, which every relayed connection reads. */
+const parsedPorts = new WeakMap<Fn['annotations'], readonly number[]>()
+
 export function tcpPortsOf(fn: Pick<Fn, 'annotations'> | undefined): readonly number[] {
   if (fn === undefined) return []
+  const known = parsedPorts.get(fn.annotations)
+  if (known !== undefined) return known
   const declared =
     hasTcpPorts(fn) && readSettings(functionSettings.service, fn.annotations).tcpPorts
-  return [...new Set([...(declared || []), ...(impliedPortsOf(fn) ?? [])])]
+  const ports = [...new Set([...(declared || []), ...(impliedPortsOf(fn) ?? [])])]
+  parsedPorts.set(fn.annotations, ports)
+  return ports
 }
 
 interface Versions {

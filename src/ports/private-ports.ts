@@ -29,6 +29,7 @@ import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { functionSettings } from '../model/function-settings.ts'
 import type { Warning } from '../model/health.ts'
+import type { Annotations } from '../model/objects.ts'
 import {
   admits,
   type ClientApp,
@@ -357,12 +358,7 @@ export class PrivatePorts implements Disposable {
     if (route === undefined || isStopped(route.fn) || this.#resources.disposed) return 0
     if (isFinished(route.fn) || this.#deps.volumes.isStranded(route)) return 0
     if (!opensAnyPortOnRoute(route) && !this.#isDeclared(target)) return 0
-    const { annotations } = route.fn
-    const { startTimeoutS } = {
-      ...defaults,
-      ...readSettings(functionSettings.service, annotations),
-    }
-    return stopTimeoutMsOf(fnSettings(annotations)) + moveMs + startTimeoutS * 1000
+    return restartMsOf(route.fn.annotations)
   }
 
   #failures(): Map<PrivatePort, string> {
@@ -394,6 +390,19 @@ export class PrivatePorts implements Disposable {
       hint: 'run fnd as root on the machine of the Docker daemon, or deploy the code without an image',
     }))
   }
+}
+
+/** Caches `restartMsOf`, because reading the settings took a fifth of a connection's CPU time. */
+const restartTimes = new WeakMap<Annotations, number>()
+
+/** How long the stop, the move and the start of a service may take together. */
+function restartMsOf(annotations: Annotations): number {
+  const known = restartTimes.get(annotations)
+  if (known !== undefined) return known
+  const { startTimeoutS } = { ...defaults, ...readSettings(functionSettings.service, annotations) }
+  const ms = stopTimeoutMsOf(fnSettings(annotations)) + moveMs + startTimeoutS * 1000
+  restartTimes.set(annotations, ms)
+  return ms
 }
 
 function portsOf(

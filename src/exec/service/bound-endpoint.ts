@@ -25,7 +25,7 @@ export class BoundEndpoint implements Endpoint {
 
   addressOf(port: number): TcpAddress | undefined {
     const { binds, child } = this.#sandboxed
-    const moved = binds?.bound().get(port)
+    const moved = binds?.actualPortOf(port)
     if (moved !== undefined || binds?.hasMissed === false) return onLoopback(moved)
     // The host keeps fnd from moving ports, so another process may be the one that listens.
     if (!this.#unmoved.has(port) && isListening(child.pid, port))

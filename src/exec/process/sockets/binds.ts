@@ -155,6 +155,11 @@ export class BindWatch {
     return this.#bound
   }
 
+  /** Like `bound` for one port. A known port costs no system call, since each connection asks. */
+  actualPortOf(requested: number): number | undefined {
+    return this.#bound.get(requested) ?? this.bound().get(requested)
+  }
+
   /** How often the program has bound this port, which is an actual port and not a requested one. */
   countOf(port: number): number {
     return this.#ports.filter(one => one === port).length
