@@ -58,6 +58,7 @@ export const sharedSuites: readonly Job[] = [
   samples('zoo', 'zoo/cases'),
   samples('apps', 'apps'),
   cases('cases'),
+  cases('faults/access'),
   cases('faults/apart'),
   cases('faults/background'),
   cases('faults/calls'),

@@ -61,7 +61,11 @@ const usageRows: readonly (readonly [command: RegExp, complaint: RegExp, pointer
     /^unknown option '-(?:it|ti|T)'/,
     'leave it out: the command gets a terminal unless you redirect its input or output',
   ],
-  [/^enter$/, /^unknown option '(?:-e|--env)'/, 'set it in the command: -- env NAME=value <command>'],
+  [
+    /^enter$/,
+    /^unknown option '(?:-e|--env)'/,
+    'set it in the command: -- env NAME=value <command>',
+  ],
   [/^enter$/, /^unknown option/, 'put -- before the command: fnd enter <app>/<service> -- ls -la'],
   [/^logs$/, /^unknown option '(?:-t|--tail)'/, 'follow with -f, or show the last lines with -n'],
   [

@@ -168,7 +168,9 @@ export async function withRolloutFailure(
 
 function rollbackHints(failed: readonly RolloutStatus[]): string[] {
   const commands = failed.flatMap(one => rollbackCommand(one) ?? [])
-  return commands.length === 0 ? [] : [`to return to the version that runs: ${commands.join(' && ')}`]
+  return commands.length === 0
+    ? []
+    : [`to return to the version that runs: ${commands.join(' && ')}`]
 }
 
 function volumeNotes(failed: readonly RolloutStatus[]): string[] {
