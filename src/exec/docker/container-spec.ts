@@ -115,8 +115,8 @@ function containerName(containerId: string): string {
 }
 
 /**
- * The name that `docker ps` shows. `createOptions` keeps the name of earlier releases, because its
- * hash decides on an adoption. The last characters of an id are a counter with a random start.
+ * The name of a service's container. `createOptions` keeps the name of earlier releases, because
+ * its hash decides on an adoption. The last characters of an id are a counter with a random start.
  */
 export function readableNameOf({ spec, env, containerId }: ContainerPlan): string {
   const suffix = containerId.replace(/^\w{18}(?=\w{8})/, '')

@@ -270,7 +270,7 @@ export class ContainerLauncher {
       // The daemon's own runs of a HEALTHCHECK could coincide with the pause for a snapshot; see
       // `Freezer`.
       if (spec.mount !== undefined) options.Healthcheck = { Test: ['NONE'] }
-      options.name = readableNameOf(plan)
+      if (service !== undefined) options.name = readableNameOf(plan)
       options.HostConfig = overrideDefaults(await engine.facts(), options.HostConfig)
       if (service?.limits)
         options.HostConfig = withServiceLimits(options.HostConfig, service.limits)
