@@ -15,7 +15,8 @@ test('services of 0.7.0 become a replica group once every node is upgraded', asy
   for (const at of [0, 1, 2]) {
     await user.untilState('up', ...all)
     user.takeEvents()
-    expect(await user.fails('deploy')).toMatch(/too old|newer fnd/)
+    const refusal = at === 0 ? 'replica-group is not a setting' : 'newer fnd'
+    expect(await user.fails('deploy')).toContain(refusal)
     expect(user.takeEvents()).toEqual([])
     await cluster.restart(at)
   }
