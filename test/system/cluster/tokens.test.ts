@@ -66,6 +66,8 @@ const failures: Record<string, number> = {
   'PUT /fnd/v1/deploy-locks/{app}/unknown': 409,
   'POST /fnd/v1/trials?app={app}': 503,
   'POST /fnd/v1/fns/{fn}/exec/1-unknown/input': 404,
+  // The sample function has no container.
+  'POST /fnd/v1/fns/{fn}/enter': 400,
 }
 
 test('every request of a token for one app works through a follower', async () => {
