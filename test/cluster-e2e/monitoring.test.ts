@@ -201,14 +201,17 @@ test('fnd top shows what the processes of a service use, through any node', asyn
   })
   await work.ok('deploy . --app busy --name site --memory 512')
   for (const node of cluster.nodes) {
-    const { items } = await node.api('GET', '/fnd/v1/service-usage')
+    const items = await until(async () => {
+      const usage = await node.api('GET', '/fnd/v1/service-usage')
+      return usage.items[0]?.memory_bytes > 100e6 && usage.items[0].cpu_cores > 0 && usage.items
+    }, 'the worker has its memory, and computes')
     expect(items[0]).toMatchObject({ function: 'busy/site', type: 'spin', running: 1 })
     expect(items[0].memory_bytes).toBeWithin(100e6, 400e6)
     expect(items[0].cpu_cores).toBeWithin(0.001, 2)
   }
   expect(await work.ok('top busy')).toMatch(/\nbusy\/site \(spin\) +1 +\d{2,3} MiB +\d+%/)
   expect((await cluster.node(1).api('GET', '/fnd/v1/service-usage?app_id=other')).items).toEqual([])
-  await work.ok('apps rm busy --yes')
+  await work.ok('apps rm busy --recursive --yes')
 })
 
 test('on a terminal, fnd top shows new calls', async () => {

@@ -81,7 +81,7 @@ test('the hint has a rollback for each service that failed', async () => {
   work.write({ 'web/a.js': `throw new Error('broken')` })
   const message = await work.fails('deploy --no-check')
   expect(message).not.toContain('volume')
-  const commands = [...(message.match(/(?<=that runs: fnd )[^;\n]+/g) ?? [])]
+  const commands = /(?<=that runs: fnd )[^;\n]+/.exec(message)?.[0].split(' && fnd ') ?? []
   expect(commands.toSorted()).toEqual(['rollback pair/one v1', 'rollback pair/two v1'])
   for (const command of commands) await work.ok(command)
   expect(await work.ok('status')).not.toContain('rollout-failed')
