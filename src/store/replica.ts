@@ -31,6 +31,7 @@ import type { Quarantine } from './damage/quarantine.ts'
 import { Scrubber } from './damage/scrub.ts'
 import { describeRow } from './damage/state-check.ts'
 import { isDeletion } from './deletions.ts'
+import { prepareMappedFiles } from './disk/btrfs.ts'
 import { checkStructure } from './disk/lmdb-structure.ts'
 import { DataLock } from './disk/lock.ts'
 import { repairModes } from './disk/modes.ts'
@@ -139,6 +140,7 @@ export async function openStore(options: StoreOptions): Promise<Store> {
   repairModes(dataDir)
   const storeDir = join(dataDir, 'store')
   await makeDir(storeDir, 0o700)
+  prepareMappedFiles(storeDir)
   const checksAllPages = options.mayHaveCrashed?.(dataDir) === true
   if (checksAllPages) checkStructure(join(storeDir, 'log.mdb'))
   const log = await JournaledLog.open({

@@ -2,6 +2,7 @@
 
 import { ptr } from 'bun:ffi'
 import { closeSync, openSync, readFileSync, type StatsFs, statfsSync } from 'node:fs'
+import { join } from 'node:path'
 import {
   BTRFS_IOC_FS_INFO,
   BTRFS_SUPER_MAGIC,
@@ -39,6 +40,20 @@ export function availableBytesOf(dir: string, stats: StatsFs = statfsSync(dir)):
 /** Lets a file be overwritten on a full disk, where Btrfs permits it. The file must be empty. */
 export function turnOffCopyOnWrite(path: string, fd: number): void {
   if (isOnBtrfs(path)) fileSyscall('ioctl', fd, FS_IOC_SETFLAGS, ptr(noCopyFlags))
+}
+
+/**
+ * SQLite and LMDB write to these files through memory maps. If such a write needs a new block on a
+ * full disk, the kernel kills fnd with SIGBUS. Files that already have content stay as they are.
+ */
+export function prepareMappedFiles(storeDir: string): void {
+  if (!isOnBtrfs(storeDir)) return
+  for (const name of ['state.db-shm', 'log.mdb-lock', 'queue.mdb-lock', 'redis.mdb-lock']) {
+    const path = join(storeDir, name)
+    const fd = openSync(path, 'a', 0o600)
+    turnOffCopyOnWrite(path, fd)
+    closeSync(fd)
+  }
 }
 
 function uncommittedBytesOf(dir: string): number {
