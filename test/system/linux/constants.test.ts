@@ -29,12 +29,15 @@ test('the constants have the values of the headers', () => {
     ...['fanotify', 'magic', 'memfd', 'rtnetlink', 'sched', 'seccomp'].map(one => `linux/${one}`),
     'linux/btrfs_tree',
     'linux/fs',
+    'linux/sock_diag',
     'asm/unistd',
     'stdio',
     'sys/epoll',
   ]
   // The headers of Debian 12 are older than the first, and only x64 has the second.
   const absent = ['MFD_EXEC', ...(process.arch === 'x64' ? [] : ['__X32_SYSCALL_BIT'])]
+  // Only the kernel's internal headers define this one.
+  absent.push('LOOPBACK_IFINDEX')
   const values = Object.entries(constants).filter(([name]) => !absent.includes(name))
   expect(compare(headers, values)).toBe('')
 })
