@@ -17,6 +17,7 @@ import {
   drop,
   enqueue,
   equals,
+  type Field,
   fields,
   hasBits,
   isIn,
@@ -133,24 +134,25 @@ function redirectRules(redirect: Redirect): RedirectRules {
   }
 }
 
-/** fnd gives this mark to a queued packet whose port is closed. */
+/** fnd gives this mark to a queued packet whose port is closed, and has the gate see it again. */
 export const refusedMark = 0x666e_6400
 
 /**
- * The gate's chains run before those that redirect, so fnd can add a redirect while a packet waits
- * in the queue.
+ * The gate runs before the chains that redirect, so fnd can add a redirect while a packet waits in
+ * the queue. Every packet of a direct connection passes each hook, so the gate has only one.
  */
 export function gateTable(queue: number, module: QueueModule): TableDefinition<'gated'> {
-  const isGated = [isIpv4, isSyn, isIn('gated', destination)]
-  const before = (steps: number) => ({ ...earlyOutput, priority: earlyOutput.priority - steps })
   const isRefused = equals(fields.mark, wordBytes(refusedMark))
   return {
     name: `fnd-gate-${queue}`,
     isOwned: true,
     sets: { gated: { key: ['address'] } },
     chains: {
-      ask: { hook: before(2), rules: [[...isGated, enqueue(queue, module)]] },
-      refuse: { hook: before(1), rules: [[...isGated, isRefused, resetConnection]] },
+      output: {
+        hook: { ...earlyOutput, priority: earlyOutput.priority - 1 },
+        rules: [[isSyn, isIpv4, isIn('gated', destination), jump('ask')]],
+      },
+      ask: { rules: [[isTcp, isRefused, resetConnection], [enqueue(queue, module)]] },
     },
   }
 }
@@ -217,6 +219,11 @@ export function hostTable(
   return { name, isOwned: true, sets: hostSets, chains }
 }
 
+/** Names have loopback addresses, so other packets need not pay for the lookups in the sets. */
+function skipUnlessLoopback(firstByte: Field): Rule {
+  return [isIpv4, differs(firstByte, Uint8Array.of(127)), accept]
+}
+
 /** `host` is the address from which the host reaches the container, if it has a route. */
 export function containerTable(
   host: string | undefined,
@@ -226,8 +233,9 @@ export function containerTable(
   const names = redirectRules(redirect)
   // Connection tracking must see the port that the client uses, because a direct connection keeps
   // its entry there when fnd restarts and listens on other ports.
-  const [early, late] =
-    redirect === 'rewrite' ? [names.responses, names.requests] : [names.requests, names.responses]
+  const requests = [skipUnlessLoopback(fields.destinationFirstByte), ...names.requests]
+  const responses = [skipUnlessLoopback(fields.sourceFirstByte), ...names.responses]
+  const [early, late] = redirect === 'rewrite' ? [responses, requests] : [requests, responses]
   const isLocalTtl = differs(fields.ttl, Uint8Array.of(foreignTtl))
   const chains: TableDefinition['chains'] = {
     ...names.chains,

@@ -115,6 +115,7 @@ export const NFT_REJECT_TCP_RST = 1
 export const NFT_SET_MAP = 8
 export const NFT_TABLE_F_OWNER = 2
 export const NF_ACCEPT = 1
+export const NF_REPEAT = 4
 export const NF_DROP = 0
 export const NF_INET_FORWARD = 2
 export const NF_INET_LOCAL_IN = 1

@@ -18,7 +18,7 @@ import { frame, frameHeaderBytes } from './messages.ts'
 
 export interface QueuedPacket {
   readonly destination: Address
-  /** Passes it on to the next chain, with this mark if there is one. */
+  /** Passes the packet on to the next hook. With a mark, the same hook gets the packet again. */
   release(mark?: number): void
 }
 
@@ -85,7 +85,7 @@ export class PacketQueue implements Disposable {
   #release(id: number, mark: number | undefined): void {
     if (this.#resources.disposed) return
     const verdict = Buffer.alloc(8)
-    verdict.writeUInt32BE(nft.NF_ACCEPT, 0)
+    verdict.writeUInt32BE(mark === undefined ? nft.NF_ACCEPT : nft.NF_REPEAT, 0)
     verdict.writeUInt32BE(id, 4)
     const attributes: Attribute[] = [[nft.NFQA_VERDICT_HDR, verdict]]
     if (mark !== undefined) attributes.push([nft.NFQA_MARK, mark])

@@ -66,6 +66,8 @@ export const fields = {
   ttl: headerField('ip', 8, 1),
   source: headerField('ip', 12, 4),
   destination: headerField('ip', 16, 4),
+  sourceFirstByte: headerField('ip', 12, 1),
+  destinationFirstByte: headerField('ip', 16, 1),
   sourcePort: headerField('tcp', 0, 2),
   destinationPort: headerField('tcp', 2, 2),
   tcpFlags: headerField('tcp', 13, 1),
