@@ -96,6 +96,7 @@ export const BTRFS_FIRST_FREE_OBJECTID = 256
 export const BTRFS_EMPTY_SUBVOL_DIR_OBJECTID = 2
 
 // ioctl_iflags(2)
+export const FS_IOC_GETFLAGS = 0x8008_6601
 export const FS_IOC_SETFLAGS = 0x4008_6602
 export const FS_NOCOW_FL = 0x80_0000
 

@@ -1,11 +1,12 @@
 /** What the protection against a full disk must do differently on Btrfs. */
 
 import { ptr } from 'bun:ffi'
-import { closeSync, openSync, readFileSync, type StatsFs, statfsSync } from 'node:fs'
+import { closeSync, ftruncateSync, openSync, readFileSync, type StatsFs, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import {
   BTRFS_IOC_FS_INFO,
   BTRFS_SUPER_MAGIC,
+  FS_IOC_GETFLAGS,
   FS_IOC_SETFLAGS,
   FS_NOCOW_FL,
 } from '../../linux/constants.ts'
@@ -16,6 +17,7 @@ import { fileSyscall } from '../../linux/libc.ts'
 const info = Buffer.from(new ArrayBuffer(1024))
 const [idAt, idEnd] = [16, 32]
 const noCopyFlags = new Uint32Array(new ArrayBuffer(8)).fill(FS_NOCOW_FL, 0, 1)
+const presentFlags = new Uint32Array(new ArrayBuffer(8))
 
 export function isOnBtrfs(path: string, { type }: StatsFs = statfsSync(path)): boolean {
   return type >>> 0 === BTRFS_SUPER_MAGIC
@@ -44,16 +46,25 @@ export function turnOffCopyOnWrite(path: string, fd: number): void {
 
 /**
  * SQLite and LMDB write to these files through memory maps. If such a write needs a new block on a
- * full disk, the kernel kills fnd with SIGBUS. Files that already have content stay as they are.
+ * full disk, the kernel kills fnd with SIGBUS. The store must be locked and not open yet, because a
+ * file of an earlier release is emptied. Its content matters only while a process has it open.
  */
 export function prepareMappedFiles(storeDir: string): void {
   if (!isOnBtrfs(storeDir)) return
   for (const name of ['state.db-shm', 'log.mdb-lock', 'queue.mdb-lock', 'redis.mdb-lock']) {
     const path = join(storeDir, name)
     const fd = openSync(path, 'a', 0o600)
-    turnOffCopyOnWrite(path, fd)
+    if (hasCopyOnWrite(fd)) {
+      ftruncateSync(fd)
+      turnOffCopyOnWrite(path, fd)
+    }
     closeSync(fd)
   }
+}
+
+function hasCopyOnWrite(fd: number): boolean {
+  fileSyscall('ioctl', fd, FS_IOC_GETFLAGS, ptr(presentFlags.fill(0)))
+  return ((presentFlags[0] ?? 0) & FS_NOCOW_FL) === 0
 }
 
 function uncommittedBytesOf(dir: string): number {
