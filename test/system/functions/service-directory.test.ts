@@ -1,6 +1,6 @@
 /** The writable directory of web services, in each of the ways in which a host can provide it. */
 import { describe, expect, test } from 'bun:test'
-import { renameSync } from 'node:fs'
+import { existsSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { deployService, tryService } from '../../exec/service/setup.ts'
 import { testWorkspace } from '../../exec/service/workspace-contract.ts'
@@ -41,7 +41,10 @@ describe('in the sandbox', () => {
 })
 
 describe('as an ordinary user', () => {
-  testWorkspace(inShell(`exec ${asUser}`), true)
+  // Ubuntu's AppArmor policy, which GitHub's runners have, can forbid that user to mount anything.
+  const sysctl = '/proc/sys/kernel/apparmor_restrict_unprivileged_userns'
+  const mayBeRestricted = existsSync(sysctl) && readFileSync(sysctl, 'utf8').trim() === '1'
+  testWorkspace(inShell(`exec ${asUser}`), mayBeRestricted ? undefined : true)
 })
 
 describe('as an ordinary user without user namespaces', () => {
