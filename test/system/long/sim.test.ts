@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { seed as commitSeed } from '../../seed.ts'
 import { runSeed } from '../../sim/run-seed.ts'
-import { fileSeeds, queueSeeds, redisSeeds, type SimResult } from '../../sim/sim.ts'
+import { controlSeeds, fileSeeds, queueSeeds, redisSeeds, type SimResult } from '../../sim/sim.ts'
 import { runSteps, storyMs } from '../story.ts'
 
 // Unlike most test files, this one runs long enough to repay early compilation.
@@ -17,6 +17,8 @@ const seedsPerKind = 20
 /** More seeds of Raft and the state run, up to this one, while a required event is too rare. */
 const seedMax = 100
 const commitSeedsMs = 10_000
+/** Seeds of the control plane take about a second each. */
+const controlSeedCount = 16
 
 /** Each of these events must occur at least this often in the fixed seeds. */
 const requiredEvents: Readonly<Record<string, number>> = {
@@ -200,6 +202,15 @@ test('the seeds of this commit pass', () => {
     run(seed + fileSeeds)
     run(seed + redisSeeds)
   }
+}, 600_000)
+
+test('volumes keep their invariants with fixed seeds and with those of this commit', () => {
+  const runFrom = (first: number): SimResult[] =>
+    Array.from({ length: controlSeedCount }, (_, at) => run(controlSeeds + first + at))
+  const fixed = runFrom(1)
+  for (const event of ['control: volume moved', 'control: volume failed over'])
+    expect(fixed.filter(({ counts }) => counts.has(event)).length, event).toBeGreaterThan(1)
+  runFrom(commitSeed)
 }, 600_000)
 
 afterAll(() => {
