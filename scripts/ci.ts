@@ -1,10 +1,10 @@
 /** The program behind `.ci/run`. It needs root, and ends with the line `N passed, N failed`. */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { version } from '../package.json' with { type: 'json' }
 import { prepareSystem } from './system-packages.ts'
-import { ciSteps } from './testing/ci-steps.ts'
+import { planCi } from './testing/ci-steps.ts'
 import { root } from './testing/command.ts'
 import type { Counts, Job, Step } from './testing/job.ts'
 import { budgets, partCount } from './testing/plan.ts'
@@ -19,12 +19,13 @@ interface Flags {
   readonly all?: boolean
   readonly resume?: boolean
   readonly part?: string
+  readonly since?: string
   readonly list?: boolean
   readonly record?: boolean
 }
 
 const program = new Command('.ci/run')
-  .description('Runs npm test, types, lint, the binary tests, and a part of the slow tests.')
+  .description('Runs npm test, types, lint, the binary tests, and some of the slow tests.')
   .argument('[words...]', 'run only the jobs, of any part, whose name contains one of these')
   .option('--all', 'run every part of the slow tests')
   .addOption(
@@ -35,6 +36,7 @@ const program = new Command('.ci/run')
       .choices(Array.from({ length: partCount }, (_, index) => `${index + 1}`))
       .conflicts('all'),
   )
+  .option('--since <commit>', 'choose slow tests for the changes since this commit')
   .addOption(new Option('--list', 'print the jobs instead of running them').conflicts('resume'))
   .option('--record', 'write the times of the jobs that pass into test/times.txt')
   .parse()
@@ -51,12 +53,36 @@ function choosePart(commit: string): number | 'all' {
   return (Number.parseInt(commit, 16) % partCount) + 1
 }
 
+function git(...args: string[]): string {
+  return execFileSync('git', args, { cwd: root, encoding: 'utf8' }).trim()
+}
+
+/** Without `--since`, the change is what has not been pushed, or else the last commit. */
+function findChangedPaths(): string[] {
+  const isCommit = (name: string): boolean =>
+    spawnSync('git', ['cat-file', '-e', `${name}^{commit}`], { cwd: root }).status === 0
+  if (flags.since !== undefined && !isCommit(flags.since))
+    throw new Error(`--since ${flags.since} is not a commit of this clone.`)
+  const bases = flags.since === undefined ? ['@{upstream}', 'HEAD~'] : [flags.since]
+  const changes = bases
+    .filter(isCommit)
+    .map(base => git('diff', '--name-only', '--merge-base', base))
+  return changes.find(text => text !== '')?.split('\n') ?? []
+}
+
 /** As in the release check, results outlast later commits, but not the version. */
 function openProgress(): Progress | undefined {
   if (!flags.all || words.length > 0) return undefined
   const progress = new Progress(join(root, 'dist/ci', `${version}.json`))
   if (!flags.resume) progress.clear()
   return progress
+}
+
+function printPostponed(postponed: readonly Job[]): void {
+  if (postponed.length === 0) return
+  const names = postponed.map(({ name }) => `'${name}'`).join(' ')
+  console.log(`There was no time for ${postponed.length} slow tests of the changed folders.`)
+  console.log(`Run them with: .ci/run ${names}`)
 }
 
 function printLeftOut(missing: readonly Job[], earlier: readonly PassedJob[]): void {
@@ -67,10 +93,11 @@ function printLeftOut(missing: readonly Job[], earlier: readonly PassedJob[]): v
 }
 
 async function main(): Promise<Counts> {
-  const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root }).toString().slice(0, 8)
+  const commit = git('rev-parse', 'HEAD').slice(0, 8)
   const part = choosePart(commit)
   const copy = new UnprivilegedCopy()
-  const chosen = keepJobs(ciSteps(part, copy), ({ name }) => matchesAny(name, words))
+  const { steps, postponed } = planCi(part, { commit, paths: findChangedPaths() }, copy)
+  const chosen = keepJobs(steps, ({ name }) => matchesAny(name, words))
   const jobs = chosen.flatMap(step => step.jobs)
   const unmatched = words.find(word => !jobs.some(({ name }) => matchesAny(name, [word])))
   if (unmatched !== undefined) {
@@ -101,6 +128,7 @@ async function main(): Promise<Counts> {
     },
   })
   if (failed === 0) progress?.clear()
+  printPostponed(postponed)
   printLeftOut(missing, earlier)
   return { passed: earlier.reduce((sum, job) => sum + job.passed, passed), failed }
 }

@@ -42,7 +42,12 @@ jobs:
           init-shell: none
       - name: Test the change
         if: github.event_name == 'push' || github.event_name == 'pull_request'
-        run: .ci/run
+        env:
+          BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
+        # The base is unknown after a forced push, and after the first one.
+        run: |
+          git cat-file -e "$BASE" || BASE=HEAD~
+          .ci/run --since "$BASE"
       - name: Run every test
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         run: .ci/run --all

@@ -1,8 +1,9 @@
 /** The steps of `.ci/run`. */
+import { type Change, jobsConcerning, jobsWithin } from './changes.ts'
 import { runCommand } from './command.ts'
 import type { Job, Outcome, Sharing, Step } from './job.ts'
 import { budgets, inEveryRun, partCount } from './plan.ts'
-import { splitEvenly } from './schedule.ts'
+import { costOf, splitEvenly } from './schedule.ts'
 import { sharedSuites } from './shared-suites.ts'
 import { findTestFiles } from './test-files.ts'
 import { fileJob, systemJobs } from './test-jobs.ts'
@@ -22,16 +23,38 @@ function script(name: string, sharing: Sharing = 'normal', prefix: readonly stri
   return { name, sharing, expected: timeOf(name), run }
 }
 
+export interface Plan {
+  readonly steps: readonly Step[]
+  /** The slow tests of the changed folders for which the run has no time. */
+  readonly postponed: readonly Job[]
+}
+
 /** `part` counts from 1. */
-export function ciSteps(
+export function planCi(
   part: number | 'all',
+  change: Change,
   { prefix, bun }: Pick<UnprivilegedCopy, 'prefix' | 'bun'>,
-): Step[] {
+): Plan {
   const files = findTestFiles()
   const slow = [...systemJobs(files, {}), ...sharedSuites, script('npm run test:install')]
   const listed = Object.values(inEveryRun).flat()
   const rest = slow.filter(({ name }) => !listed.includes(name))
-  return [
+  const parts = splitEvenly(rest, partCount)
+    .map((jobs, index) => ({
+      name: `slow tests, part ${index + 1} of ${partCount}`,
+      jobs,
+      budgetSeconds: budgets.ci.rotating,
+    }))
+    .filter((_, index) => part === 'all' || part === index + 1)
+  const inOtherParts = rest.filter(job => !parts.some(({ jobs }) => jobs.includes(job)))
+  const concerned = jobsConcerning(change, inOtherParts)
+  const partCost = rest.reduce((sum, job) => sum + costOf(job), 0) / partCount
+  const changed = {
+    name: 'slow tests of changed folders',
+    jobs: jobsWithin(partCost, change, concerned),
+    budgetSeconds: budgets.ci.rotating,
+  }
+  const steps = [
     {
       name: 'npm test',
       jobs: [script('npm test', 'alone', prefix)],
@@ -52,12 +75,8 @@ export function ciSteps(
       jobs: slow.filter(({ name }) => listed.includes(name)),
       budgetSeconds: budgets.ci.everyRun,
     },
-    ...splitEvenly(rest, partCount)
-      .map((jobs, index) => ({
-        name: `slow tests, part ${index + 1} of ${partCount}`,
-        jobs,
-        budgetSeconds: budgets.ci.rotating,
-      }))
-      .filter((_, index) => part === 'all' || part === index + 1),
+    ...parts,
+    ...(changed.jobs.length > 0 ? [changed] : []),
   ]
+  return { steps, postponed: concerned.filter(job => !changed.jobs.includes(job)) }
 }

@@ -25,13 +25,67 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
   'a recipe': ['test/system/recipes/postgresql.test.ts'],
 }
 
-/** The rest is split into this many parts, and the commit chooses one of them. */
-export const partCount = 8
+/**
+ * The rest is split into this many parts, and the commit chooses one of them. The tests of the
+ * changed folders may take as long as one more part.
+ */
+export const partCount = 16
+
+/** For each folder of `src`, the slow tests whose name contains one of these words. */
+export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
+  'access-log': ['clients/proxies', 'faults/everyday'],
+  api: ['system/access/', 'cluster/tokens', 'long/fuzz-api', 'faults/input', 'shared/cases'],
+  'api/deploy-records': ['compose/rollback', 'compose/undo-release', 'faults/releases'],
+  'api/deploy': ['compose/overlaps', 'faults/deploys', 'faults/releases'],
+  'api/projects': ['long/projects', 'docker/projects', 'manual/staging'],
+  backup: ['cluster/restore-faults', 'manual/recovery', 'restore-released', 'faults/data'],
+  base: ['system/injection/', 'faults/containment'],
+  bundler: ['long/forms', 'long/platforms', 'shared/zoo'],
+  cli: ['system/cli/', 'system/client.', 'manual/commands', 'system/guide', 'faults/daily'],
+  'cli/compose': ['system/compose/', 'shared/compose', 'faults/compose', 'faults/meaning'],
+  'cli/deploy': ['docker/builds', 'docker/deploy-image', 'compose/overlaps', 'faults/deploys'],
+  'cli/service': ['system/service/', 'upgrade/way-back'],
+  cluster: ['cluster/members', 'cluster/join-machines', 'cluster/wiped', 'rolling-upgrade'],
+  compat: ['docker/v1-images', 'docker/formats'],
+  config: ['faults/input', 'upgrade/start-script'],
+  console: ['system/console/'],
+  exec: ['system/functions/', 'faults/services', 'faults/starts'],
+  'exec/docker': ['system/docker/', 'faults/containers', 'faults/hosts'],
+  gateway: ['system/clients/', 'long/fuzz-calls', 'faults/http'],
+  health: ['cluster/status', 'service/doctor', 'functions/doctor'],
+  history: ['console/app'],
+  http: ['system/clients/', 'long/gigabyte', 'faults/http', 'faults/edge'],
+  keys: ['access/rotation'],
+  lb: ['chaos/calls', 'long/balancer-model', 'long/herd', 'faults/scaling'],
+  linux: ['system/linux/', 'system/network/'],
+  logs: ['faults/everyday', 'manual/disk'],
+  metrics: ['service/alerts', 'service/dashboard'],
+  model: ['upgrade/new-client', 'upgrade/next-version', 'compose/reference'],
+  network: ['system/network/', 'docker/direct-path', 'docker/any-port', 'faults/apart'],
+  node: ['cluster/starting', 'cluster/drill', 'faults/production'],
+  offsite: ['system/offsite/', 'upgrade/offsite', 'faults/offsite'],
+  ports: ['private-ports', 'docker/any-port', 'published', 'faults/databases'],
+  processes: ['cluster/processes', 'docker/enter', 'compose/life', 'faults/background'],
+  queue: ['chaos/queue', 'long/queue-model', 'long/fairness', 'faults/calls'],
+  raft: ['shared/raft', 'long/sim', 'chaos/faults'],
+  redis: ['system/redis/', 'shared/redis/', 'chaos/redis', 'upgrade/hidden-rows'],
+  rollout: ['cluster/rollouts', 'system/groups/', 'faults/deploys'],
+  runtime: ['long/forms', 'functions/languages', 'shared/apps'],
+  status: ['cluster/status', 'upgrade/status-versions'],
+  store: ['system/store/', 'long/sim', 'long/store-crash', 'cluster/full-disk', 'cluster/recover'],
+  systemd: ['system/service/'],
+  tls: ['system/tls/', 'recipes/domain'],
+  tracing: [],
+  uptime: ['cluster/uptime', 'faults/uptime'],
+  volumes: ['volume', 'system/btrfs/', 'system/groups/', 'manual/rescue', 'long/sim'],
+  webhook: ['cluster/webhook', 'recipes/alerts'],
+  wire: ['upgrade/new-client', 'system/client.'],
+}
 
 /** Seconds on two idle cores. Going over a budget prints a warning, and never fails a run. */
 export const budgets = {
   quick: { setup: 20, source: 240, smoke: 40, total: 5 * 60 },
-  ci: { setup: 60, checks: 120, binary: 600, everyRun: 540, rotating: 780, total: 40 * 60 },
+  ci: { setup: 60, checks: 120, binary: 600, everyRun: 540, rotating: 390, total: 40 * 60 },
 } as const
 
 /** These tests inject faults against Raft's real timeouts, so no other cluster runs beside them. */

@@ -74,7 +74,7 @@ export function batchesOf(files: readonly string[], timeOf: (file: string) => Ti
 }
 
 /** Estimates by how many seconds a job lengthens a run on two cores. */
-function costOf({ sharing, expected }: Job): number {
+export function costOf({ sharing, expected }: Job): number {
   if (sharing === 'alone' || sharing === 'sensitive') return expected.seconds
   return Math.max(expected.cpuSeconds / 2, expected.seconds / slotsFor(2).whileIdle)
 }
