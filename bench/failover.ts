@@ -186,7 +186,7 @@ const transferRows = [...transfers].flatMap(([{ name }, outages]) => [
     'the longest flush of a file meanwhile',
     outages.map(({ flushMs }) => flushMs),
   ),
-  row(`${name}, where that took at most ${steadyFlushMs} ms`, steady(outages)),
+  row(`${name}, transfers without a flush over ${steadyFlushMs} ms`, steady(outages)),
 ])
 console.log('Milliseconds without a successful write')
 table([

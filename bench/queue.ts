@@ -163,13 +163,13 @@ async function shareOf(program?: string) {
 }
 
 async function share(): Promise<Figure[]> {
-  const old = await shareOf(await binaryOf(releaseOf('b939a12')))
   const own = await shareOf()
   table([
-    ['3 nodes', 'queued calls/s', 'beside 100 calls/s', 'their p99 ms'],
+    ['3 nodes', 'queued calls/s', 'beside 100 calls/s', 'p99 of those calls, ms'],
     ['fnd', own.alone, own.beside, own.p99Ms],
-    ['fnd 0.6.0', old.alone, old.beside, old.p99Ms],
   ])
+  // The release check holds visitors to the release that has protected them best.
+  const old = await shareOf(await binaryOf(releaseOf('b939a12')))
   return [
     {
       name: 'p99 of 100 calls/s beside a backlog',

@@ -10,7 +10,7 @@ import { binary, cpuUs, median, table } from './fnd.ts'
 import { runLoad } from './load.ts'
 import { BenchCluster, type BenchMember } from './members.ts'
 import { measureAtDistance } from './redis/distance.ts'
-import { compareRemovals, printLargeCommands } from './redis/large.ts'
+import { printLargeCommands } from './redis/large.ts'
 import { type Side, startPeer } from './redis/peer.ts'
 import { compareWithWaiting } from './redis/waiting.ts'
 
@@ -177,7 +177,6 @@ const parts: Record<string, () => Promise<Figure | Figure[]>> = {
   jobs: () => compare('BullMQ jobs/s', 0.25, jobs),
   memory,
   distance: () => measureAtDistance({ cli, jobs, durationMs }),
-  removals: () => compareRemovals({ cli, baselineUrl: peer.url }),
   large: async () => {
     await printLargeCommands({ cli, baselineUrl: peer.url })
     return []

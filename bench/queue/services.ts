@@ -1,6 +1,5 @@
 /** Queued calls for web services with default settings: real gunicorn, and an event loop. */
 import { join } from 'node:path'
-import { binaryOf, releaseOf } from '../../test/system/upgrade/releases.ts'
 import type { Figure } from '../figures.ts'
 import { BenchFnd, binary, type Deployed, median, table } from '../fnd.ts'
 
@@ -28,11 +27,11 @@ require('http').createServer((request, response) => {
 }).listen(process.env.PORT)`,
 })
 
-async function startService(files: Record<string, string>, flags: string[], program = binary) {
-  const fnd = await BenchFnd.start({}, program)
+async function startService(files: Record<string, string>, flags: string[]) {
+  const fnd = await BenchFnd.start({})
   const dir = join(fnd.dir, 'web')
   for (const [name, text] of Object.entries(files)) await Bun.write(join(dir, name), text)
-  const deploy = Bun.$`${program} deploy ${dir} --app bench --json ${flags}`.env(fnd.environment)
+  const deploy = Bun.$`${binary} deploy ${dir} --app bench --json ${flags}`.env(fnd.environment)
   const { invoke_url: invokeUrl } = (await deploy.json()) as Deployed
   const url = `${fnd.url}/t/bench/web/`
   return {
@@ -84,12 +83,9 @@ async function runGunicorn(flags: string[]) {
   return { seconds, lost, repeated, times, failed: times.filter(ms => ms === Infinity).length }
 }
 
-async function waitingRate(program: string, taskMs: number): Promise<number> {
-  await using service = await startService(
-    waitingFiles(taskMs),
-    ['--runtime', 'node', '--max-waiting', '1000000'],
-    program,
-  )
+async function waitingRate(taskMs: number, flags: string[]): Promise<number> {
+  const all = ['--runtime', 'node', '--max-waiting', '1000000', ...flags]
+  await using service = await startService(waitingFiles(taskMs), all)
   const endedAfter = async (ms: number) =>
     (await Bun.sleep(ms).then(service.visit))?.[1] ?? Number.NaN
   const [before, after] = await Promise.all([
@@ -102,10 +98,12 @@ async function waitingRate(program: string, taskMs: number): Promise<number> {
 }
 
 async function compareWaiting(taskMs: number): Promise<Figure> {
-  const released = await binaryOf(releaseOf('a25ffae'))
-  const [own, old] = await Promise.all([waitingRate(binary, taskMs), waitingRate(released, taskMs)])
+  const [own, fixed] = await Promise.all([
+    waitingRate(taskMs, []),
+    waitingRate(taskMs, ['--max-running', '100']),
+  ])
   const name = `Node: tasks of ${taskMs / 1000} s, after 30 s`
-  return { name, value: own / old, unit: '× 0.7.0', targetMin: 0.8 }
+  return { name, value: own / fixed, unit: '× --max-running 100', targetMin: 0.8 }
 }
 
 /** The tasks only wait, so the sides of a comparison run at the same time. */

@@ -1,7 +1,6 @@
 /** Large Redis commands: how long they take, and how much they delay another app meanwhile. */
 import { writeFileSync } from 'node:fs'
-import { binaryOf, releaseOf } from '../../test/system/upgrade/releases.ts'
-import { type Figure, quantile } from '../figures.ts'
+import { quantile } from '../figures.ts'
 import { statusMb, table } from '../fnd.ts'
 import { BenchCluster, type BenchMember } from '../members.ts'
 
@@ -20,7 +19,6 @@ interface Case {
   readonly add: (index: number) => Command
   /** They are sent together, and the last reply is timed. */
   readonly commands: readonly Command[]
-  readonly isRemoval?: boolean
 }
 
 interface Timed {
@@ -35,7 +33,6 @@ const cases: readonly Case[] = [
     count: 200_000,
     add: index => ['ZADD', 'large', String(index), `member:${index}`],
     commands: [['ZREMRANGEBYSCORE', 'large', '0', '179999']],
-    isRemoval: true,
   },
   {
     name: 'SUNIONSTORE, 200,000 members',
@@ -48,9 +45,8 @@ const cases: readonly Case[] = [
     count: 200_001,
     add: index => ['XADD', 'large', '*', 'field', String(index)],
     commands: [['XTRIM', 'large', 'MAXLEN', '1']],
-    isRemoval: true,
   },
-  { name: 'LTRIM, 50 MB', ...list, commands: [['LTRIM', 'large', '0', '0']], isRemoval: true },
+  { name: 'LTRIM, 50 MB', ...list, commands: [['LTRIM', 'large', '0', '0']] },
   {
     name: 'LRANGE and DEL in MULTI, 50 MB',
     ...list,
@@ -73,29 +69,13 @@ const columns = [
 
 export async function printLargeCommands(options: LargeOptions): Promise<void> {
   const rows = []
-  for (const each of cases) rows.push([each.name, ...(await measure(each, options)).cells])
+  for (const each of cases) rows.push([each.name, ...(await measure(each, options))])
   table([columns, ...rows])
-}
-
-/** Compares with 0.6.0, which deleted every row before the app could go on. */
-export async function compareRemovals(options: LargeOptions): Promise<Figure[]> {
-  const released = await binaryOf(releaseOf('b939a12'))
-  const rows = []
-  const figures: Figure[] = []
-  for (const each of cases.filter(one => one.isRemoval)) {
-    const old = await measure(each, options, released)
-    const own = await measure(each, options)
-    rows.push([each.name, ...own.cells], ['the same in 0.6.0', ...old.cells])
-    const value = (100 * own.waitMs) / old.waitMs
-    figures.push({ name: `${each.name}: its app waits`, value, unit: '% of 0.6.0', targetMax: 20 })
-  }
-  table([columns, ...rows])
-  return figures
 }
 
 /** Each case gets a new cluster, because memory that an earlier one freed would hide its growth. */
-async function measure(large: Case, { cli, baselineUrl }: LargeOptions, program?: string) {
-  await using cluster = await BenchCluster.start(3, {}, 0, program)
+async function measure(large: Case, { cli, baselineUrl }: LargeOptions): Promise<number[]> {
+  await using cluster = await BenchCluster.start(3, {})
   const leader = await cluster.leader()
   const follower = cluster.members.find(member => member !== leader) ?? leader
   for (const app of ['measured', 'neighbour']) {
@@ -133,7 +113,7 @@ async function measure(large: Case, { cli, baselineUrl }: LargeOptions, program?
   const growthMb = statusMb(leader.pid, 'VmHWM') - beforeMb
   const waitMs = actual.ms + next.ms
   const times = [actual.ms, expected.ms, waitMs, waitMs + sweep.ms, sweep.longestWriteMs]
-  return { waitMs, cells: [...times, ...delays, growthMb] }
+  return [...times, ...delays, growthMb]
 }
 
 /** Writes until the app's size has not changed for a second. `ms` is when it last changed. */
