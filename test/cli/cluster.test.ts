@@ -216,6 +216,11 @@ describe('status', () => {
       stderr: 'error: the cluster works, with 1 warning\n',
     })
     expect(stdout).toContain('Warnings:\n  n2 is down [voter-down]\n        → start fnd there\n')
+
+    cluster.warnings = [...cluster.warnings, { code: 'disk-low', message: 'n2 is full', hint: '' }]
+    expect((await run(['status', '--ignore', 'disk-low'])).stderr).toBe(
+      'error: the cluster works, with 2 warnings; the exit code ignores 1 of them\n',
+    )
   })
 
   test('without a quorum, prints the status and exits with 7', async () => {

@@ -51,9 +51,11 @@ export function addStatus(program: CliCommand): void {
         })
       }
       if (counted.length > 0) {
+        const others = warnings.length - counted.length
         throw new CliError(
           'degraded',
-          `the cluster works, with ${countOf(counted.length, 'warning')}`,
+          `the cluster works, with ${countOf(warnings.length, 'warning')}` +
+            (others > 0 ? `; the exit code ignores ${others} of them` : ''),
         )
       }
     })
