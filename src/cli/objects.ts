@@ -5,6 +5,7 @@ import type { ErrorCode } from '../base/errors.ts'
 import { nearNames } from '../base/near.ts'
 import { tcpSetting } from '../model/private-ports.ts'
 import { isLikelyDatabase } from '../model/services/order.ts'
+import { groupMembersOf } from '../model/services/replica-groups.ts'
 import { volumesSetting } from '../model/volume-settings.ts'
 import type { RunningFn } from '../wire/functions.ts'
 import type { WireApp, WireFn, WireTrigger } from '../wire/objects.ts'
@@ -141,7 +142,15 @@ export async function requireFn(
   const app = await requireApp(client, appName)
   const fn = await findFn(client, app.id, fnName)
   if (fn !== undefined) return { app, fn }
-  const names = (await listFns(client, app.id)).map(one => one.name)
+  const all = await listFns(client, app.id)
+  const members = groupMembersOf(fnName, all).map(one => `${app.name}/${one.name}`)
+  if (members.length > 0) {
+    throw new CliError('not-found', `${path} is a replica group, and not a service`, {
+      code: 'fn-not-found',
+      hint: `name one of its members: ${members.join(', ')}`,
+    })
+  }
+  const names = all.map(one => one.name)
   throw notFoundError(
     'fn-not-found',
     `service or function in app ${app.name}`,

@@ -32,6 +32,7 @@ test("a group's address leads to the only member that passes the check", async (
   const [held, direct] = [await hold(at('db')), await hold(at('a'))]
   expect(held.text).toBe('a')
   expect(await user.ok('status')).toContain('shop/db: primary a; 3 of 3 up\n')
+  expect((await user.run('fns show shop/db')).stderr).toContain('members: shop/a, shop/b, shop/c')
 
   await ask(at('b'), '200')
   await until(async () => (await ask(at('db'))) === '', 'two primaries get no new connection')
