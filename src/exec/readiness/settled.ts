@@ -1,6 +1,6 @@
 /**
  * Decides when a service that declares no port has started. It may be a server or a worker, and
- * nothing says which. docs/topics/services.md has the rule as a table. Pure.
+ * nothing says which. docs/internals/instances.md lists the rules. Pure.
  */
 import type { ImageProgram } from '../../model/images/entry-point.ts'
 import type { ServiceSettings } from '../../model/settings.ts'
