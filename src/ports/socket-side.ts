@@ -37,7 +37,8 @@ export class SocketSide implements Side {
   #isOtherFull = false
   #isYielding = false
   #isPaused = false
-  /** Set once the socket is closing. */
+  #isClosing = false
+  /** Set while a closing socket has bytes left to send. */
   #linger: Timer | undefined
 
   /** Binds synchronously, in the calling thread's network namespace. Throws if that fails. */
@@ -152,11 +153,12 @@ export class SocketSide implements Side {
   }
 
   close(): void {
-    if (this.isClosed || this.#linger !== undefined) return
-    this.#linger = setTimeout(() => this.reset(), lingerMs).unref()
+    if (this.isClosed || this.#isClosing) return
+    this.#isClosing = true
     // Reading resumes, because a program that is blocked in a write would never read the rest.
     this.resume()
     this.#flush()
+    if (!this.isClosed) this.#linger = setTimeout(() => this.reset(), lingerMs).unref()
   }
 
   reset(): void {
@@ -211,7 +213,7 @@ export class SocketSide implements Side {
     }
     this.backlog?.release(this)
     const isDone = this.#output !== 'open' && this.#hasInputEnded
-    if (isDone || this.#linger !== undefined) return this.#socket.close()
+    if (isDone || this.#isClosing) return this.#socket.close()
     if (this.#output === 'ending') {
       this.#output = 'ended'
       this.#socket.shutdown()

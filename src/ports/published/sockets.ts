@@ -56,9 +56,14 @@ export function bindPort(published: PublishedPort, needsAddress = false): number
   }
 }
 
-/** Fills `client` with the peer's name. Returns the descriptor, or `-errno`. */
-export function acceptClient(listener: number, client: Buffer): number {
-  return syscall('accept4', listener, client, Int32Array.of(client.length), flags)
+/** The name of the client that was accepted last. New buffers would cost more than the call. */
+export const lastClientName = Buffer.alloc(nameBytesMax)
+const lastClientNameLength = new Int32Array(1)
+
+/** Returns the descriptor, or `-errno`. */
+export function acceptClient(listener: number): number {
+  lastClientNameLength[0] = nameBytesMax
+  return syscall('accept4', listener, lastClientName, lastClientNameLength, flags)
 }
 
 export function localNameOf(fd: number): Buffer {

@@ -7,11 +7,14 @@ import { SocketSide } from '../socket-side.ts'
 import { type OpenPort, PortCounts, type PortDeps } from './open-port.ts'
 import type { PlannedPort } from './plan.ts'
 import { unit } from './poller.ts'
-import { clientKeyOf, nameBytesMax, proxyHeaderOf } from './socket-names.ts'
-import { acceptClient, closeSocket, localNameOf, refuseClient } from './sockets.ts'
+import { clientKeyOf, proxyHeaderOf } from './socket-names.ts'
+import { acceptClient, closeSocket, lastClientName, localNameOf, refuseClient } from './sockets.ts'
 
-/** Accepting a connection costs about as much of the poller's budget as this many datagrams. */
-const acceptCost = 8
+/**
+ * Accepting a connection counts as this many datagrams of the poller's budget. A higher cost lowers
+ * the rate, because each turn of the event loop then starts fewer connections.
+ */
+const acceptCost = 4
 /** Each waiting client retries on its own, so further ones stay in the kernel's queue. */
 const joiningMax = 128
 /** A client on another machine cannot be probed for having left, and few wait longer. */
@@ -96,14 +99,14 @@ export class TcpPort implements OpenPort {
 
   #acceptSome(budget: number): void {
     for (let left = budget; left > 0 && this.#state === 'accepting'; left -= acceptCost) {
-      const name = Buffer.alloc(nameBytesMax)
-      const fd = acceptClient(this.#fd, name)
+      const fd = acceptClient(this.#fd)
       if (fd === -EAGAIN) return
-      if (fd >= 0) contain(unit, () => this.#admit(fd, name))
+      if (fd >= 0) contain(unit, () => this.#admit(fd, lastClientName))
       else if (fd !== -ECONNABORTED) this.#resumeLater()
     }
   }
 
+  /** `name` is valid only until the first `await`. */
   async #admit(fd: number, name: Buffer): Promise<void> {
     const { slots, turns, clock } = this.#deps
     const { appId, key: portKey, hasProxyHeader } = this.planned
