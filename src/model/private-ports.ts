@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto'
 import { type Address, formatAddress } from '../base/parse/address.ts'
 import { appNetworkOf } from './app-network.ts'
 import { functionSettings } from './function-settings.ts'
-import { commandsSetting, isOneShot } from './images/service.ts'
+import { commandsSetting, runsOnce } from './images/service.ts'
 import type { App, Config, Fn } from './objects.ts'
 import { publishedPortsOf, publishSetting } from './published-ports.ts'
 import { annotationKeyOf, readSettings } from './setting.ts'
@@ -29,7 +29,7 @@ export function opensAnyPort({ annotations }: Pick<Fn, 'annotations'>): boolean 
   return (
     annotations[anyPortSetting] === 'true' &&
     commandsSetting in annotations &&
-    !isOneShot({ annotations })
+    !runsOnce({ annotations })
   )
 }
 

@@ -19,7 +19,7 @@ import type { ServiceProcess } from '../exec/service/service-process.ts'
 import { waitToReplace } from '../exec/start/memory-wait.ts'
 import { commandWaitText } from '../model/deploys/rollout-text.ts'
 import { functionSettings } from '../model/function-settings.ts'
-import { imageServiceOf, isOneShot } from '../model/images/service.ts'
+import { imageServiceOf, runsOnce } from '../model/images/service.ts'
 import { defaultsOf, readSettings } from '../model/setting.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
@@ -80,7 +80,7 @@ async function waitForMove({ commandGate }: RunDeps, app: string, writer: Writer
 
 /** A service with `run-once` is a release command and nothing else. */
 async function commandOf({ cluster }: RunDeps, fn: FnRoute['fn']): Promise<string | undefined> {
-  if (isOneShot(fn)) return readSettings(functionSettings.service, fn.annotations).commands?.web
+  if (runsOnce(fn)) return readSettings(functionSettings.service, fn.annotations).commands?.web
   const manifest =
     imageServiceOf(fn) ??
     (await cluster.replicator.ensure(fn.image.slice('bundle:'.length))).manifest
@@ -210,7 +210,7 @@ async function supervise(
     return { message: 'it was killed; check with fnd volumes whether its volume is full' }
   if (exit?.code === 0) return undefined
   if (exit?.outOfMemory) return { message: exitText(exit), cause: 'out-of-memory' }
-  if (exit) return { message: exitText(exit), ...(isOneShot(route.fn) && { cause: 'exit' }) }
+  if (exit) return { message: exitText(exit), ...(runsOnce(route.fn) && { cause: 'exit' }) }
   await process.stop(stopTimeoutMsOf(fnSettings(route.fn.annotations)))
   if (signal.aborted) return aborted
   return { message: `it ran for more than ${releaseTimeoutS} s; raise --release-timeout` }

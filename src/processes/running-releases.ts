@@ -5,7 +5,7 @@ import { inBody, inHead } from '../cluster/link/formats.ts'
 import { type GatherResult, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Warning } from '../model/health.ts'
-import { isOneShot } from '../model/images/service.ts'
+import { runsOnce } from '../model/images/service.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ReleaseControl, RunningRelease } from './types.ts'
@@ -89,7 +89,7 @@ function warningOf({ route, startedMs, clientGone }: Release): Warning | undefin
   const ageMs = performance.now() - startedMs
   const effects = [
     ...(clientGone.aborted ? ['its deploy was interrupted'] : []),
-    ...(hasVolume(route) && !isOneShot(route.fn) ? ['it holds the volume, so requests wait'] : []),
+    ...(hasVolume(route) && !runsOnce(route.fn) ? ['it holds the volume, so requests wait'] : []),
   ]
   if (effects.length === 0 && ageMs < quietMs) return undefined
   const path = `${route.app.name}/${route.fn.name}`

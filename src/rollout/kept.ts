@@ -6,7 +6,7 @@ import type { Runner } from '../exec/runner.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import type { NodeCandidate } from '../lb/candidate.ts'
 import { keeperOf, runsInstances, soleKeeperOf, takesCalls } from '../lb/keeper.ts'
-import { isOneShot } from '../model/images/service.ts'
+import { runsOnce } from '../model/images/service.ts'
 import { hasPrivatePorts, instanceCountOf } from '../model/private-ports.ts'
 import { isFinished } from '../model/services/finished.ts'
 import { isStopped } from '../model/services/stopped.ts'
@@ -38,7 +38,7 @@ interface Kept {
 }
 
 export function isKeptWarm({ annotations }: FnRoute['fn']): boolean {
-  if (isStopped({ annotations }) || isOneShot({ annotations })) return false
+  if (isStopped({ annotations }) || runsOnce({ annotations })) return false
   if (hasPrivatePorts({ annotations })) return !isFinished({ annotations })
   // Few functions have these, and reading the settings of many is slow.
   if (!('fnd.io/always-on' in annotations || 'fnd.io/min-instances' in annotations)) return false

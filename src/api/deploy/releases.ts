@@ -6,7 +6,7 @@ import { systemClock } from '../../base/time/clock.ts'
 import { abortOf, withTimeout } from '../../base/time/wait.ts'
 import { joinLists } from '../../cluster/link/peer-method.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { isOneShot } from '../../model/images/service.ts'
+import { runsOnce } from '../../model/images/service.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { ReleaseControl, ReleasePlan, RunReleases } from '../../processes/types.ts'
 import { asVersion } from '../../store/state/kinds/versions.ts'
@@ -73,13 +73,13 @@ async function abortDeploy(deps: Deps, app: string, request: Request) {
   return response
 }
 
-function oneShotsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePlan {
+function jobsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePlan {
   const first = { after: '', limit: 1 }
   const [app] = state.apps({ name: input.name }, first)
   if (app?.name !== input.name) throw new FndError('app-not-found')
   const fns = [...new Set(input.run_once)].map(name => {
     const [fn] = state.fns({ appId: app.id, name }, first)
-    if (fn?.name !== name || !isOneShot(fn))
+    if (fn?.name !== name || !runsOnce(fn))
       throw invalid('run_once', `${app.name} has no service ${name} with run_once`)
     const number = new Map(Object.entries(input.run_versions ?? {})).get(name)
     if (number === undefined) return fn
@@ -166,11 +166,11 @@ export function releasesApi(
     return new Response(events, { headers: jsonLinesHeaders })
   }
   // Jobs are stored first, so they find their volumes, files and secrets as any service does.
-  const runOneShots = async (request: Request, input: ProjectInput): Promise<Response> => {
+  const runJobs = async (request: Request, input: ProjectInput): Promise<Response> => {
     const deploy = { request, app: input.name, id: deployIdOf(request) }
     await deps.readBarrier.linearize()
     // Another deploy may store its own jobs while this one waits, so the plan is made at once.
-    const plan = oneShotsOf(deps, input)
+    const plan = jobsOf(deps, input)
     holdConnection(request)
     const events = writeJsonLines<ReleaseEvent>(writer =>
       runUnderLock(deps, { ...deploy, jobs: input }, () => plan, writer),
@@ -182,6 +182,6 @@ export function releasesApi(
     'POST /fnd/v1/deploys/release': ({ body, request }) => release(request, projectOf(body)),
     // Elysia decides from a handler's source whether to await it, and would miss this promise.
     'POST /fnd/v1/projects/release': async ({ body, request }) =>
-      (body.run_once && !body.dry_run ? runOneShots : release)(request, body),
+      (body.run_once && !body.dry_run ? runJobs : release)(request, body),
   }
 }

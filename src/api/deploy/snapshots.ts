@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import { joinOrRun } from '../../base/serial.ts'
 import { systemClock } from '../../base/time/clock.ts'
-import { isOneShot } from '../../model/images/service.ts'
+import { runsOnce } from '../../model/images/service.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import { appOfVolume, deploySnapshotsSince } from '../../model/volume.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
@@ -44,11 +44,11 @@ export function makeSnapshotBeforeJobs(volumes: Volumes): SnapshotBeforeJobs {
  */
 export function needsEarlySnapshots({ state }: Pick<Deps, 'state'>, { input, fns }: Plan): boolean {
   // The client of 0.7.0 marks an early step only by `is_whole`.
-  const mayRunJobs = input.is_whole === false || fns.some(isOneShot)
+  const mayRunJobs = input.is_whole === false || fns.some(runsOnce)
   if (!mayRunJobs || state.clusterVersion() < deploySnapshotsSince) return false
   return fns.some(fn => {
     const stored = state.fn(fn.id)
-    return stored !== undefined && !isOneShot(fn) && changesDatabaseImage(stored, fn)
+    return stored !== undefined && !runsOnce(fn) && changesDatabaseImage(stored, fn)
   })
 }
 

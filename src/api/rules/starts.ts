@@ -1,7 +1,7 @@
 /** Refuses settings with which no instance could work. A rollback is never refused for them. */
 
 import { FndError } from '../../base/errors.ts'
-import { isOneShot } from '../../model/images/service.ts'
+import { runsOnce } from '../../model/images/service.ts'
 import type { Fn } from '../../model/objects.ts'
 import { hasTcpPorts } from '../../model/private-ports.ts'
 import { schedulesOf } from '../../model/schedules/schedule.ts'
@@ -40,7 +40,7 @@ export const runsCommands: Rule = forWrittenFns((change, facts) =>
     const { fn } = change.after
     const schedule = schedulesOf(fn.annotations).find(one => one.command !== undefined)
     const entering = schedulesOf(fn.annotations).find(one => one.enter)
-    if (entering !== undefined && (fn.image.startsWith('bundle:') || isOneShot(fn))) {
+    if (entering !== undefined && (fn.image.startsWith('bundle:') || runsOnce(fn))) {
       const message = `${fn.name} has no running container, so its schedule ${entering.name} cannot enter one; remove enter`
       throw new FndError('invalid-field', { field: 'annotations', message })
     }

@@ -58,8 +58,8 @@ function noteAppliedKeys({ reading }: Stack, { name, fields }: ProjectFn, stored
   )
 }
 
-function defaultHostNameOf(name: string, isJob: unknown): string {
-  return hostNameOf(name, isJob === true ? 'release' : undefined)
+function defaultHostNameOf(name: string, runsOnce: unknown): string {
+  return hostNameOf(name, runsOnce === true ? 'release' : undefined)
 }
 
 /**
@@ -82,7 +82,7 @@ function keptHostNameFields(stack: Stack, fn: ProjectFn, history: History): Fiel
     return {}
   }
   const given = settingOf(former, rows.hostName)
-  const present = String(given ?? defaultHostNameOf(former.name, settingOf(former, rows.isOneShot)))
+  const present = String(given ?? defaultHostNameOf(former.name, settingOf(former, rows.runsOnce)))
   const unused = former.annotations?.[unusedHostNameKey]
   const kept = { container_hostname: present === byDefault && !given ? undefined : present }
   if (present === wanted) return kept

@@ -22,7 +22,7 @@ import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
 import { lifeFields } from './translate/life.ts'
 import { listedPortsOf, privateFields, proxyAdvice, publicFields } from './translate/ports.ts'
-import { aliasesOf, dependenciesOf, isJob, isPresumed } from './translate/relations.ts'
+import { aliasesOf, dependenciesOf, isMeantToEnd, isPresumed } from './translate/relations.ts'
 import {
   checked,
   checkHostAccess,
@@ -99,7 +99,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
   const { config, secrets } = environmentOf(stack, service)
   const grants = grantsOf(stack, service)
   const resources = resourceFields(service)
-  const isOneShot = own.run_once ?? isJob(stack, name, service)
+  const runsOnce = own.run_once ?? isMeantToEnd(stack, name, service)
   const advice = proxyAdvice(name, service)
   if (advice !== undefined) stack.reading.notes.add(advice)
   const volumes = mounts.volumes.map(mountText).sort().join()
@@ -117,7 +117,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     ...healthFields(service),
     ...resources,
     limit_memory: own.memory !== undefined || resources.limit_memory,
-    ...(isOneShot ? { run_once: true, release_timeout: jobTimeoutS } : lifeFields(service)),
+    ...(runsOnce ? { run_once: true, release_timeout: jobTimeoutS } : lifeFields(service)),
     config,
     named_volumes: checked(functionSettings.volume.namedMounts, service.get('volumes'), volumes),
     volume_options: sortedOrNone(mounts.volumeOptions),
@@ -132,11 +132,11 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
       ...own.file_modes,
     }) as Fields['file_modes'],
     // A job may have inherited `ports` from the service whose image it uses.
-    ...(isOneShot ? privateFields : publicFields(name, service, own)),
+    ...(runsOnce ? privateFields : publicFields(name, service, own)),
     annotations: {
       ...own.annotations,
       [uploadsKey]: mounts.uploads.sort().join(),
-      [listedPortsKey]: isOneShot ? '' : listedPortsOf(service),
+      [listedPortsKey]: runsOnce ? '' : listedPortsOf(service),
     },
   }
   const set = Object.entries(fields).filter(([, value]) => value !== undefined && value !== '')

@@ -155,10 +155,10 @@ export function isOldRoute({ route, format }: FnSpec): boolean {
 
 /** Undefined for a container that may have any name. */
 export function fixedHostNameOf({ spec, env }: Pick<ContainerPlan, 'spec' | 'env'>) {
-  const { hostName, isOneShot } = spec.service ?? {}
+  const { hostName, runsOnce } = spec.service ?? {}
   // Workers and `fnd exec` keep their own host names, so that for them `hostName` resolves to the
   // server.
-  const isMain = env.FND_PROCESS === undefined || (isOneShot && spec.purpose === 'release')
+  const isMain = env.FND_PROCESS === undefined || (runsOnce && spec.purpose === 'release')
   if (spec.isService && isMain && hostName !== undefined) return hostName
   const { hasFixedHostName } = policyOf(spec, spec.purpose)
   return hasFixedHostName ? hostNameOf(spec.fnName, env.FND_PROCESS) : undefined

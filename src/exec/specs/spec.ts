@@ -48,13 +48,13 @@ const handOverMs = 5000
 const tableDefaults = defaultsOf(functionSettings.instance)
 
 export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefaults): FnSpec {
-  const runsOnce = defaults.isService === true && hasPrivatePorts(fn)
+  const hasFixedCount = defaults.isService === true && hasPrivatePorts(fn)
   const { digest, routeId, secrets, redis, isSticky, isAlwaysOn, ...settings } = {
     ...tableDefaults,
     ...given,
     // A format may be left over from the time when the image was one of Fn's.
     ...(defaults.isService && { format: tableDefaults.format }),
-    ...(runsOnce && { instancesMin: 0, instancesMax: instanceCountOf(fn) }),
+    ...(hasFixedCount && { instancesMin: 0, instancesMax: instanceCountOf(fn) }),
   }
   const { format } = settings
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
@@ -71,7 +71,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     memoryMb: fn.memoryMb,
     ...(hasNoMemoryLimit(app, fn) && { hasNoMemoryLimit: true }),
     timeoutMs: fn.timeoutS * 1000,
-    idleTimeoutMs: runsOnce && !hasVolume ? handOverMs : fn.idleTimeoutS * 1000,
+    idleTimeoutMs: hasFixedCount && !hasVolume ? handOverMs : fn.idleTimeoutS * 1000,
     env: environmentOf(app, fn, format),
     // The older formats can only carry one call at a time.
     concurrency: format === 'http-stream' ? (settings.concurrency ?? defaults.concurrency) : 1,
@@ -128,7 +128,13 @@ function keyOf(spec: Omit<FnSpec, 'key' | 'volume'> & { volume?: object }): stri
   const { stopTimeoutS, env, service: settings = {}, ...inside } = rest
   const { restart, updateOrder, ...others } = settings
   const { startTimeoutS, aliases, instanceCount, dependsOn, ignoresHealthOf, ...service } = others
-  return hashOf([{ ...inside, ...secretsOf(inside) }, service, sorted(env)])
+  // Released versions hash `runsOnce` under the name `isOneShot`. That name and the order of the
+  // fields must stay, so that an upgrade changes no key.
+  const hashed = Object.entries(service).map(([name, value]) => [
+    name === 'runsOnce' ? 'isOneShot' : name,
+    value,
+  ])
+  return hashOf([{ ...inside, ...secretsOf(inside) }, Object.fromEntries(hashed), sorted(env)])
 }
 
 /** These settings came after 0.6.0, and count for `lastingKey` only where they are set. */

@@ -116,8 +116,8 @@ export class Starter {
 
   #track(request: StartRequest, starting: DisposableStack): StartProgress | undefined {
     const { spec, process, purpose, onStarted } = request
-    const isJob = purpose === 'release' && spec.service?.isOneShot
-    if (!spec.isService || !(process === 'web' || isJob)) return undefined
+    const runsOnce = purpose === 'release' && spec.service?.runsOnce
+    if (!spec.isService || !(process === 'web' || runsOnce)) return undefined
     const progress = new StartProgress(spec, onStarted)
     this.#underWay.add(progress)
     return starting.adopt(progress, () => {

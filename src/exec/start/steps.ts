@@ -82,8 +82,8 @@ function waitForServers({ order }: StepDeps): Step {
   return {
     isWait: true,
     async run(spec, { policy, request }) {
-      const isOneShot = spec.purpose === 'release' && spec.service?.isOneShot
-      if (policy.waitsForServers || isOneShot) await order().waitForServers(spec, request.signal)
+      const runsOnce = spec.purpose === 'release' && spec.service?.runsOnce
+      if (policy.waitsForServers || runsOnce) await order().waitForServers(spec, request.signal)
       return spec
     },
   }

@@ -13,19 +13,19 @@ export const ownCommandOnly: Readonly<Record<string, string>> = { web: '' }
 /** The `runtime` in the result of a trial start of a service that runs an image. */
 export const containerRuntime = 'container'
 
-const runOnceSetting = annotationKeyOf(functionSettings.service.isOneShot)
+const runOnceSetting = annotationKeyOf(functionSettings.service.runsOnce)
 
 /**
  * Whether the service is a job (`run_once`). Only deploys run a job, so it has no process types.
  */
-export function isOneShot({ annotations }: Pick<Fn, 'annotations'>): boolean {
+export function runsOnce({ annotations }: Pick<Fn, 'annotations'>): boolean {
   return annotations[runOnceSetting] === 'true' && commandsSetting in annotations
 }
 
 /** Undefined for a bundle, and for an image that follows Fn's contract. */
 export function imageServiceOf(fn: Pick<Fn, 'image' | 'annotations'>): ServiceManifest | undefined {
   if (fn.image.startsWith('bundle:') || !(commandsSetting in fn.annotations)) return undefined
-  if (isOneShot(fn)) return { version: 1, kind: 'service', processes: {} }
+  if (runsOnce(fn)) return { version: 1, kind: 'service', processes: {} }
   const { commands: processes } = readSettings({ commands }, fn.annotations)
   return processes && { version: 1, kind: 'service', processes }
 }

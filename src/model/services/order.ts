@@ -38,7 +38,7 @@ function textOf(
 
 export function roleOf(fn: OrderedFn): Role {
   const isImageService = textOf(fn, service.commands) !== ''
-  if (isImageService && textOf(fn, service.isOneShot) === 'true') return 'run-once'
+  if (isImageService && textOf(fn, service.runsOnce) === 'true') return 'run-once'
   if (isImageService && textOf(fn, service.opensAnyPort) === 'true') return 'any-port'
   return textOf(fn, service.tcpPorts) === '' ? 'client' : 'tcp'
 }

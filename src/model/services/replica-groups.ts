@@ -67,7 +67,7 @@ export function needsEmptyVolume(annotations: Values): boolean {
   const hasPorts =
     has(service.tcpPorts) ||
     has(published.ports) ||
-    (has(service.opensAnyPort) && !has(service.isOneShot))
+    (has(service.opensAnyPort) && !has(service.runsOnce))
   return hasPorts && !has(volume.paths) && !has(volume.layout)
 }
 

@@ -72,7 +72,7 @@ export const instance = {
     help: 'instances to keep running on each node, even without calls',
     note: 'They are kept as long as memory is free. It must not exceed `max_instances`.',
     restarts: false,
-    ignoredWhen: runsOnce,
+    ignoredWhen: hasFixedCount,
   },
   isAlwaysOn: {
     name: 'always-on',
@@ -91,7 +91,7 @@ export const instance = {
     defaultText: 'no limit; 1 with a volume',
     help: 'maximum instances on each node; further calls wait',
     restarts: false,
-    ignoredWhen: runsOnce,
+    ignoredWhen: hasFixedCount,
   },
   milliCpus: {
     name: 'cpus',
@@ -193,7 +193,7 @@ export const instance = {
   },
 } as const satisfies Section
 
-function runsOnce(facts: FnFacts): Reason {
+function hasFixedCount(facts: FnFacts): Reason {
   const { tcpPorts, opensAnyPort } = readSettings(service, facts.annotations)
   if (opensAnyPort && isImageService(facts)) return 'with any-port, instances sets their number'
   return tcpPorts && 'a service with private ports runs once'

@@ -403,7 +403,7 @@ export const service = {
     restarts: false,
     ignoredWhen: isNotService,
   },
-  isOneShot: {
+  runsOnce: {
     name: 'run-once',
     since: 10,
     type: boolean,

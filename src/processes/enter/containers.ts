@@ -2,7 +2,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { ServiceContainer } from '../../exec/docker/enter/service-container.ts'
 import { served } from '../../model/deploys/rollout.ts'
-import { imageServiceOf, isOneShot } from '../../model/images/service.ts'
+import { imageServiceOf, runsOnce } from '../../model/images/service.ts'
 import { isFinished } from '../../model/services/finished.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import type { FnRoute } from '../../store/state/state.ts'
@@ -33,7 +33,7 @@ export function refusalOf(route: FnRoute): FndError | undefined {
     new FndError('enter-no-container', {
       detail: `${name} ${state}. To run the command in a new container, ${useExec}`,
     })
-  if (isOneShot(fn)) return notRunning('is a job, which runs only during a deploy')
+  if (runsOnce(fn)) return notRunning('is a job, which runs only during a deploy')
   if (isStopped(route.fn)) return notRunning('is stopped')
   return isFinished(route.fn) ? notRunning('has finished') : undefined
 }

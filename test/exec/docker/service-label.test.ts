@@ -66,6 +66,13 @@ test('the label stays the same from one release to the next', () => {
   })
 })
 
+test('the key of a job stays the same from one release to the next', () => {
+  const annotations = { ...db.annotations, 'fnd.io/run-once': 'true', 'fnd.io/any-port': 'true' }
+  expect(planOf({ annotations }).spec.key).toBe(
+    '',
+  )
+})
+
 test('what does not reach the container does not matter', () => {
   expect(labelOf({ timeoutS: 5, config: { B: '2', A: '1' } }, { stopTimeoutS: 99 })).toEqual(
     labelOf(),

@@ -95,8 +95,8 @@ export function isPresumed({ services }: Stack, name: string): boolean {
   return !services.get(name)?.get('x-fnd', 'run_once') && !isAwaitedToEnd(services, name)
 }
 
-/** Whether the service is meant to end. A file says that only indirectly. */
-export function isJob({ services, reading }: Stack, name: string, service: Value): boolean {
+/** Whether the service is a job, which a Compose file says only indirectly. */
+export function isMeantToEnd({ services, reading }: Stack, name: string, service: Value): boolean {
   const given = restartPolicyOf(service)
   const policy = given?.text() ?? ''
   if (!/^(?:|no|none|false|any|always|unless-stopped|on-failure(?::\d+)?)$/.test(policy))

@@ -132,8 +132,8 @@ export class ContainerServices {
   ): Promise<ServiceProcess<ContainerCommand>> {
     const { engine, records } = this.#deps
     const { id, oneOff } = options
-    const isOneShot = type === 'release' && spec.service?.isOneShot
-    const service = await this.#planOf(spec, image, isOneShot ? 'web' : type, options)
+    const runsOnce = type === 'release' && spec.service?.runsOnce
+    const service = await this.#planOf(spec, image, runsOnce ? 'web' : type, options)
     // With these two variables, a program that also supports Fn would wait for Fn's calls.
     const { FN_LISTENER, FN_FORMAT, ...env } = { ...spec.env, ...options.env }
     // Output can arrive before its receiver exists. The container's stream pauses meanwhile.
