@@ -241,7 +241,7 @@ export function progressOf({
   if (waits_for === 'workers')
     return `${app}/${fn}: replacing the workers, and checking that they run`
   if (waits_for === 'release') {
-    return `${app}/${fn}: a release command holds the volume; if it is stuck: fnd abort ${app}`
+    return `${app}/${fn}: a job or a release command holds the volume; if it is stuck: fnd abort ${app}`
   }
   if (waits_for === 'command') return `${app}/${fn}: ${commandWaitText(call_id)}`
   if (has_volume) return `${app}/${fn}: handing the volume to the new version; requests wait`

@@ -14,7 +14,7 @@ type Section = Readonly<Record<string, WarningRow>>
 const apps = {
   'release-running': {
     meaning:
-      'A [release command](../topics/deploys.md#running-a-migration) has run for 30 s, holds a volume, or has lost its client. It changes the exit code only with `--strict`.',
+      'A [release command](../topics/deploys.md#running-a-migration) or job has run for 30 s, holds a volume, or has lost its client. It changes the exit code only with `--strict`.',
     remedy: 'Wait, or stop it with `fnd abort`.',
   },
   'move-waiting': {

@@ -13,7 +13,7 @@ import { lastGraceMsMax } from '../exec/instances/stops.ts'
 import { bundleHashOf } from '../exec/specs/specs.ts'
 import type { ProcessId } from '../lb/process-assignment.ts'
 import { withoutRollout } from '../model/deploys/rollout.ts'
-import { imageServiceOf } from '../model/images/service.ts'
+import { imageServiceOf, runsOnce } from '../model/images/service.ts'
 import { processCountsOf, workerNamesOf } from '../model/process-types.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import type { ProcessCounts } from '../model/setting-types.ts'
@@ -100,7 +100,8 @@ export function openProcesses(deps: ProcessesDeps): Processes {
       const isDone = () => !deployLocks.hasCommands && runningReleases.routes.length === 0
       await pollUntil(cluster.clock, isDone, { pollMs: 20, timeoutMs })
       for (const { app, fn } of runningReleases.routes) {
-        const text = 'cutting off a release command, because FND_DRAIN_TIMEOUT has passed'
+        const kind = runsOnce(fn) ? 'job' : 'release command'
+        const text = `cutting off a ${kind}, because FND_DRAIN_TIMEOUT has passed`
         deps.log.warn({ app: app.name, fn: fn.name }, text)
       }
       await workers

@@ -1,4 +1,4 @@
-/** Tracks the release commands that run on this node, so that any node can show and abort them. */
+/** Tracks the release commands and jobs on this node, so that any node can show and abort them. */
 
 import * as is from '../base/shape.ts'
 import { inBody, inHead } from '../cluster/link/formats.ts'
@@ -93,7 +93,8 @@ function warningOf({ route, startedMs, clientGone }: Release): Warning | undefin
   ]
   if (effects.length === 0 && ageMs < quietMs) return undefined
   const path = `${route.app.name}/${route.fn.name}`
-  const fact = `the release command of ${path} has been running for ${Math.round(ageMs / 1000)} s`
+  const subject = runsOnce(route.fn) ? `the job ${path}` : `the release command of ${path}`
+  const fact = `${subject} has been running for ${Math.round(ageMs / 1000)} s`
   return {
     code: 'release-running',
     message: [fact, ...effects].join('; '),

@@ -144,7 +144,7 @@ export class LocalServices {
     const refusal = exec.volumes.refusalOf(volume)
     if (refusal === undefined) return undefined
     if (refusal.code !== 'volume-busy') return { isBusy: false, reason: refusal.message }
-    return { isBusy: true, reason: 'a change, a release command or a move holds its volume' }
+    return { isBusy: true, reason: 'a change, a job, a release command or a move holds its volume' }
   }
 
   /** A service that may sleep is started after a repair or `fnd start`, to show whether it runs. */

@@ -10,7 +10,7 @@ import type { PlacedMount } from '../model/named-volumes/layout.ts'
 
 export const closeReasons = {
   version: 'a deploy, restart or other change needs its volume',
-  release: 'the release command of a deploy needs its volume',
+  release: 'a job or release command of a deploy needs its volume',
   copy: 'files are being copied into its volume',
   removal: 'files are being removed from its volume',
   reading: 'its volume is being copied, and the disk has no room for a snapshot',

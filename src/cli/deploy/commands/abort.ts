@@ -19,11 +19,12 @@ export function addAbort(program: CliCommand): void {
       // exists.
       if (items.length === 0 && holder === undefined) await requireApp(client, app)
       const lines = items.map(
-        ({ fn }) => `stopped the release command of ${app}/${fn}; what it has done is not undone`,
+        ({ fn }) =>
+          `stopped the release command or job of ${app}/${fn}; what it has done is not undone`,
       )
       if (holder !== undefined)
         lines.push(printable(`the deploy by ${holder} has lost its lock; what it has stored stays`))
-      const none = `found no release command of ${app}; to undo a deploy, use fnd rollback`
+      const none = `found no release command or job of ${app}; to undo a deploy, use fnd rollback`
       await session.print(items, () => lines.join('\n') || none)
     })
 }
