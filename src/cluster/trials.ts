@@ -31,7 +31,10 @@ export interface Trials {
   nodesFor(spec: FnSpec): Promise<readonly number[] | undefined>
 }
 
-const isTrial = is.objectOf<Trial>({
+/** Nodes of earlier releases know `servesHttp` as `isApp`, so that name stays between nodes. */
+type PeerTrial = Omit<Trial, 'servesHttp'> & { readonly isApp: boolean }
+
+const isTrial = is.objectOf<PeerTrial>({
   isApp: is.boolean,
   status: is.optional(is.number),
   runtime: is.optional(is.text),
@@ -99,7 +102,7 @@ export function openTrials(
     const [node = selfId] = (await nodesFor(exec.specs.of({ app, fn }))) ?? []
     if (node === selfId) return exec.tryStart(app, fn)
     const outcome = await tryAt(node, app, fn)
-    if ('trial' in outcome) return outcome.trial
+    if ('trial' in outcome) return trialOf(outcome)
     throw new FndError(outcome.code, { detail: outcome.detail })
   }
   const manifestOf = async (fn: Fn) => {
@@ -129,12 +132,12 @@ export function openTrials(
   }
   const tryStart: TryStart = async (app, fn, hosts, siblings) => {
     const manifest = await manifestOf(fn)
-    if (manifest?.kind === 'static') return { isApp: true }
+    if (manifest?.kind === 'static') return { servesHttp: true }
     if (manifest === undefined) return tryFunctionImage(app, fn)
     if (manifest.kind !== 'service') return exec.tryStart(app, fn, hosts, siblings)
     const spec = exec.specs.of({ app, fn })
     const [node = selfId] = (await nodesFor(spec)) ?? []
-    if (manifest.processes.web === undefined) return { isApp: false }
+    if (manifest.processes.web === undefined) return { servesHttp: false }
     // A node of an older release would start it.
     return (
       postponeTrial(spec) ?? withRuntimes(fn, tryAt(node, app, fn, hosts, siblings).then(trialOf))
@@ -154,7 +157,8 @@ function shareTrials(
 ): (node: number, ...args: Parameters<TryStart>) => Promise<Outcome> {
   const tryHere = async (...args: Parameters<TryStart>): Promise<Outcome> => {
     try {
-      return { trial: await exec.tryStart(...args) }
+      const { servesHttp, ...rest } = await exec.tryStart(...args)
+      return { trial: { isApp: servesHttp, ...rest } }
     } catch (error) {
       if (!(error instanceof FndError)) throw error
       if (error.failure === undefined) throw asServiceError(error)
@@ -172,6 +176,7 @@ function shareTrials(
 }
 
 function trialOf(outcome: Outcome): Trial {
-  if ('trial' in outcome) return outcome.trial
-  throw new FndError(outcome.code, outcome)
+  if (!('trial' in outcome)) throw new FndError(outcome.code, outcome)
+  const { isApp, ...rest } = outcome.trial
+  return { servesHttp: isApp, ...rest }
 }

@@ -235,8 +235,8 @@ export interface Instance {
   /** Present where calls that the instance has not begun can be recalled. */
   readonly tickets?: Tickets | undefined
   readonly tcp?: TcpPorts | undefined
-  /** The code has routes of its own. */
-  readonly isApp?: boolean
+  /** The code is an HTTP server with routes of its own, and not a function's handler. */
+  readonly servesHttp?: boolean
   /** Set if fnd had several ports to choose from. */
   readonly portChoice?: PortChoice | undefined
   /** The status with which a web service responded while it started, if it got a request. */

@@ -332,10 +332,13 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       const postponed = postponeTrial(spec)
       if (postponed !== undefined) return postponed
       if (spec.isService && stopsFirst(fn) && store.routes.fnById(fn.id) !== undefined)
-        return { isApp: true, skipped: 'with stop-first, it must not run beside its old version' }
+        return {
+          servesHttp: true,
+          skipped: 'with stop-first, it must not run beside its old version',
+        }
       // A running instance of the same image and settings shows all that a trial would.
       const isPinnedFunction = !spec.isService && !!spec.digest && !driver.takes(spec.image)
-      if (isPinnedFunction && runner.holdingOf(spec.key).ready > 0) return { isApp: false }
+      if (isPinnedFunction && runner.holdingOf(spec.key).ready > 0) return { servesHttp: false }
       const trialDeps = { starter, newId, memory, kept: keptTrials }
       const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
       using _names = deps.networks().planNames(app.id, siblings)

@@ -55,6 +55,7 @@ type Question = is.Infer<typeof isQuestion>
 const isReport = is.object({
   ready: is.optional(
     is.object({
+      /** Nodes of earlier releases know `servesHttp` under this name, so it stays between nodes. */
       isApp: is.boolean,
       status: is.optional(is.number),
       database: is.optional(is.text),
@@ -72,6 +73,7 @@ const isReport = is.object({
   mayStayPrivate: is.optional(is.boolean),
 })
 type Report = is.Infer<typeof isReport>
+type ReadyReport = NonNullable<Report['ready']>
 
 const startResultMethod = new PeerMethod('service.start-result', {
   request: inHead(isQuestion),
@@ -140,7 +142,7 @@ export class StartResults {
       awaitsRollout ||= reports.some(one => one.mayStayPrivate)
       if (!awaitsRollout && (isLeftToRollout || route.rollout?.failure)) return undefined
       const ready = reports.find(one => one.ready)?.ready
-      if (ready !== undefined) return ready
+      if (ready !== undefined) return resultOf(ready)
       const error = reports.find(one => one.error)?.error
       if (error !== undefined) throw new FndError(error.code, error)
       if (route.rollout?.failure) return undefined
@@ -217,12 +219,17 @@ export class StartResults {
     return refusal?.code === 'volume-busy'
   }
 
-  async #inspect({ fn }: FnRoute, { key }: FnSpec): Promise<Omit<StartResult, 'status'>> {
+  async #inspect({ fn }: FnRoute, { key }: FnSpec): Promise<ReadyReport> {
     const { runner, driver } = this.#exec
     const tcp = runner.tcpPortsOf(key)
-    const isApp = !hasPrivatePorts(fn) || tcp?.speaksHttp === true || tcp?.refusesCalls === false
-    return { isApp, database: await driver.records.findDatabase(key) }
+    const servesHttp =
+      !hasPrivatePorts(fn) || tcp?.speaksHttp === true || tcp?.refusesCalls === false
+    return { isApp: servesHttp, database: await driver.records.findDatabase(key) }
   }
+}
+
+function resultOf({ isApp, ...rest }: ReadyReport): StartResult {
+  return { servesHttp: isApp, ...rest }
 }
 
 /** fnd repeats the other starts by itself, once the volume is open or there is memory. */

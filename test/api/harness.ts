@@ -272,7 +272,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     secrets,
     redis: { report: noRedis, urls: noRedis, waitForPeers: noRedis },
     reports,
-    tryStart: options.tryStart ?? (() => Promise.resolve({ isApp: false })),
+    tryStart: options.tryStart ?? (() => Promise.resolve({ servesHttp: false })),
     announceNames: () => Promise.resolve(),
     claimUploads: () => Promise.resolve(),
     takeFirstFailures: () => Promise.resolve([]),

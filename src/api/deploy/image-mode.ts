@@ -47,11 +47,11 @@ export async function detectMode(
   const { state, tryStart } = deps
   // This comes first, so that a working function never gets the wider rights of a service.
   const asFunction = await tryStart(app, withoutEffects(fn)).catch(keepOperational)
-  if (!(asFunction instanceof FndError)) return { isApp: false }
+  if (!(asFunction instanceof FndError)) return { servesHttp: false }
   const fallBack = (reason: string, error = asFunction): ImageMode => {
     if (asFunction.code === 'image-has-volume') throw asFunction
     deps.recordFailedTrial(app, fn, error)
-    return { isApp: false, warning: neitherWarning(reasonOf(asFunction), reason) }
+    return { servesHttp: false, warning: neitherWarning(reasonOf(asFunction), reason) }
   }
   if (state.clusterVersion() < functionSettings.service.commands.since)
     return fallBack('that needs a newer fnd on every node')

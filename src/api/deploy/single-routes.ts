@@ -46,13 +46,13 @@ export function singleDeploysApi(shared: Deps): RouteHandlers {
       const startedMs = deps.clock.monotonicMs()
       const detect = query.detect === 'true'
       const { trial } = await runTrialStart(deps, plan, fn, { ...given, detect }, hosts)
-      const { isApp, isService, isPostponed, asFunction: _, ...service } = trial
+      const { servesHttp, isService, isPostponed, asFunction: _, ...service } = trial
       // The container of an image's trial start is kept, and has these ids in its variables.
       const ids = detect && !isService ? plan.newIds : undefined
       if (isPostponed || ids) deps.recentTrials.add({ ...body, app: query.app }, { trial, ids })
       return jsonResponse({
         took_ms: Math.round(deps.clock.monotonicMs() - startedMs),
-        is_app: isApp,
+        is_app: servesHttp,
         is_service: isService,
         is_postponed: isPostponed,
         ...service,
@@ -70,7 +70,7 @@ export function singleDeploysApi(shared: Deps): RouteHandlers {
       // The body says what the trial start has found, which may have run on another node.
       const found = {
         ...(trial?.asFunction && trial),
-        isApp: body.is_app === true,
+        servesHttp: body.is_app === true,
         isPostponed: true,
       }
       const input = { ...projectOf(body), check }

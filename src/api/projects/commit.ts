@@ -43,19 +43,19 @@ export async function commitProject(
   ids: NewIds | undefined,
 ): Promise<CommittedProject> {
   const { request } = deps.adminRequest.parts
-  const isApp = new Map<string, boolean>()
+  const servesHttp = new Map<string, boolean>()
   for (const { name, detect } of input.functions) {
     const trial = trials.get(name)
     // Only a service's trial start shows whether it has its own routes. That of an image which runs
     // as a function does not.
-    if (trial && (!detect || trial.isService)) isApp.set(name, trial.isApp)
+    if (trial && (!detect || trial.isService)) servesHttp.set(name, trial.servesHttp)
   }
   await waitForOtherDeploy(deps, request, input.name)
   const isAttempt = input.is_partial ? undefined : false
   markRequest(deps, input.name, { files: input.files, profiles: input.profiles, isAttempt })
   const down = await findDownMembers(deps, input.name)
   const sinceMs = performance.now()
-  const plan = await proposePlan(deps, () => new Plan(deps, input, { isApp, ids }))
+  const plan = await proposePlan(deps, () => new Plan(deps, input, { servesHttp, ids }))
   await recordSources(deps, input)
   await recordCompletion(deps, input)
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
@@ -67,10 +67,13 @@ export async function commitProject(
   const { results, error } = await checkRealStarts(deps, plan, trials, timing, down)
   // Only its start shows whether a service with private ports serves HTTP, and so needs a trigger.
   const withHttp = input.functions.filter(
-    ({ name }) => results.get(name)?.isApp && !isApp.get(name),
+    ({ name }) => results.get(name)?.servesHttp && !servesHttp.get(name),
   )
   const part = { name: input.name, is_single: input.is_single === true, functions: withHttp }
-  const known = { isApp: new Map(withHttp.map(({ name }) => [name, true])), onlyTriggers: true }
+  const known = {
+    servesHttp: new Map(withHttp.map(({ name }) => [name, true])),
+    onlyTriggers: true,
+  }
   const last =
     withHttp.length > 0 ? await proposePlan(deps, () => new Plan(deps, part, known)) : undefined
 
@@ -85,7 +88,10 @@ export async function commitProject(
     const triggerId = last?.mainTriggerIds.get(id) ?? plan.mainTriggerIds.get(id)
     const { host, source } = input.functions.find(one => one.name === name) ?? {}
     const isAddressed = Boolean(triggerId ?? source ?? host?.length)
-    const staysPrivate = visitorNotice(fn, { isAddressed, isApp: results.get(name)?.isApp })
+    const staysPrivate = visitorNotice(fn, {
+      isAddressed,
+      servesHttp: results.get(name)?.servesHttp,
+    })
     if (staysPrivate) deps.adminRequest.addNotice(staysPrivate)
     const portChoice = trial?.portChoice ?? results.get(name)?.portChoice
     if (portChoice) deps.adminRequest.addNotice(portNotice(fn, portChoice))

@@ -26,8 +26,8 @@ export function findKeptTrigger(
   return stored.find(one => addressOf(one.source) === addressOf(source)) ?? own
 }
 
-export function widenToPrefix(source: string, isApp: boolean): string {
-  return isApp && !source.endsWith('/*') ? `${source.replace(/\/$/, '')}/*` : source
+export function widenToPrefix(source: string, servesHttp: boolean): string {
+  return servesHttp && !source.endsWith('/*') ? `${source.replace(/\/$/, '')}/*` : source
 }
 
 /** Throws `FndError` if the trigger moves to the path or the prefix of another function. */

@@ -70,7 +70,7 @@ export interface NewIds {
 /** What earlier steps of the deploy have found or decided. */
 export interface Known {
   /** By the name of a function: whether its code has its own routes. */
-  readonly isApp?: ReadonlyMap<string, boolean>
+  readonly servesHttp?: ReadonlyMap<string, boolean>
   readonly ids?: NewIds | undefined
   /** Plans only triggers, because the functions have just been stored and stay as they are. */
   readonly onlyTriggers?: boolean
@@ -119,8 +119,8 @@ export class Plan {
         const [old] = deps.state.fns({ appId, name }, all)
         const fn = known.onlyTriggers && old ? old : this.#planFn(wanted, old)
         // Only its start shows whether a service with private ports serves HTTP.
-        const isApp = hasPrivatePorts(fn) ? undefined : wanted.is_app
-        this.#planTriggers(fn, wanted, isApp ?? known.isApp?.get(name))
+        const servesHttp = hasPrivatePorts(fn) ? undefined : wanted.is_app
+        this.#planTriggers(fn, wanted, servesHttp ?? known.servesHttp?.get(name))
       } catch (error) {
         throw input.is_single ? error : blameFn(input, name, error)
       }
@@ -291,11 +291,11 @@ export class Plan {
     return this.#deps.state.triggers({ appId, fnId: id }, all)
   }
 
-  #planTriggers(fn: Fn, input: ProjectFn, isApp: boolean | undefined): void {
+  #planTriggers(fn: Fn, input: ProjectFn, servesHttp: boolean | undefined): void {
     const stored = this.#triggersOf(fn)
     const wanted =
       input.triggers?.map(one => withOwnDefaultHost(this.#deps, { app: this.app, fn }, one)) ??
-      this.#defaultTriggers(fn, input, stored, isApp)
+      this.#defaultTriggers(fn, input, stored, servesHttp)
     checkUniqueNames(wanted, 'triggers')
     const unnamed = new Set(stored.filter(old => !wanted.some(({ name }) => name === old.name)))
     const planned = wanted.map(trigger => {
@@ -320,16 +320,16 @@ export class Plan {
     fn: Fn,
     input: ProjectFn,
     stored: readonly Trigger[],
-    isApp: boolean | undefined,
+    servesHttp: boolean | undefined,
   ): ProjectTrigger[] {
-    if (!needsTrigger(this.#deps, fn, { ...input, is_app: isApp })) return []
+    if (!needsTrigger(this.#deps, fn, { ...input, is_app: servesHttp })) return []
     const isPruned = this.input.prune === true
     const name = triggerNameOf(input)
     const old = stored.find(one => one.name === name)
     const kept = findKeptTrigger(this.input, input, stored)
     const hasOwnPaths = isWholeApp(manifestOf(this.#deps, fn))
     const wasPrefix = !this.input.is_single && old?.source.endsWith('/*') === true
-    const isPrefix = hasOwnPaths || (isApp ?? wasPrefix)
+    const isPrefix = hasOwnPaths || (servesHttp ?? wasPrefix)
     const source = widenToPrefix(input.source ?? kept?.source ?? `/${input.name}`, isPrefix)
     const annotations = deployedHosts(this.#deps, {
       app: this.app,

@@ -75,7 +75,8 @@ export async function checkRealStarts(
       const { result } = await tryService(deps.adminRequest, service, method)
       // An unchanged service may have started long ago, when its siblings were still down.
       const isStale = scope !== 'repair' && !trials.has(name)
-      if (result !== undefined) results.set(name, isStale ? { isApp: result.isApp } : result)
+      if (result !== undefined)
+        results.set(name, isStale ? { servesHttp: result.servesHttp } : result)
       if (result?.database !== undefined)
         deps.adminRequest.addNotice(
           databaseNotice(
@@ -99,7 +100,7 @@ export async function checkRealStarts(
   const members = [...graph].flatMap(([{ id, name }, servers]): StackMember[] => {
     const fn = deps.state.fn(id)
     const given = input.functions.find(one => one.name === name)
-    if (fn === undefined || given === undefined || !startsOnlyForReal(deps, fn)) return []
+    if (fn === undefined || given === undefined || !skipsTrialStart(deps, fn)) return []
     if (down.get(id)?.isGroupUp) return []
     const member: StackMember = {
       name,
@@ -147,7 +148,8 @@ async function warnOfFirstFailures(
   }
 }
 
-function startsOnlyForReal(deps: Deps, fn: Fn): boolean {
+/** Whether the service holds state, so that its deploy checks the real start instead of a trial. */
+function skipsTrialStart(deps: Deps, fn: Fn): boolean {
   const hasWeb = serviceOf(deps, fn)?.processes.web !== undefined
   return hasWeb && servicePolicyOf(fn, 'trial').trial === 'none' && !isStopped(fn)
 }

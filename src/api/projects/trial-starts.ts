@@ -81,7 +81,10 @@ export async function runTrialStart(
     },
   )
   const annotations = { ...given.annotations, ...onNodeAnnotations }
-  return { trial: result ?? { isApp: false }, found: isOnNode ? { ...given, annotations } : given }
+  return {
+    trial: result ?? { servesHttp: false },
+    found: isOnNode ? { ...given, annotations } : given,
+  }
 }
 
 export function triedService({ is_single }: ProjectInput, fn: ProjectFn): TriedService {

@@ -3,13 +3,17 @@
 import type { PortChoice } from '../../exec/driver.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
-import { hasPortTwice, httpPortOf, refusesVisitors } from '../../model/services/visitors.ts'
+import {
+  httpPortOf,
+  isHttpPortAlsoPrivate,
+  refusesVisitors,
+} from '../../model/services/visitors.ts'
 
 export interface Exposure {
   /** Whether the service has a trigger, or the deploy asks for one. */
   readonly isAddressed: boolean
   /** Whether the service responded in HTTP when it started; undefined if that is unknown. */
-  readonly isApp: boolean | undefined
+  readonly servesHttp: boolean | undefined
 }
 
 export function visitorNotice(fn: Fn, exposure: Exposure): Notice | undefined {
@@ -22,7 +26,7 @@ export function portNotice({ name }: Fn, { port, others }: PortChoice): Notice {
   return notice('port-chosen', `${text}; choose another with --port`)
 }
 
-function whyPrivate(fn: Fn, { isAddressed, isApp }: Exposure): string | false {
+function whyPrivate(fn: Fn, { isAddressed, servesHttp }: Exposure): string | false {
   const port = httpPortOf(fn)
   if (refusesVisitors(fn)) {
     const reason =
@@ -32,9 +36,9 @@ function whyPrivate(fn: Fn, { isAddressed, isApp }: Exposure): string | false {
           'to serve both, add any_port'
     return isAddressed && reason
   }
-  if (hasPortTwice(fn) && !isAddressed)
+  if (isHttpPortAlsoPrivate(fn) && !isAddressed)
     return `because port ${port} is in tcp too; to serve visitors as well, give it a host or a path`
-  if (port === undefined || isApp !== false) return false
+  if (port === undefined || servesHttp !== false) return false
   const outlook = isAddressed ? '; it may become public once it does' : ''
   return `because its port ${port} does not speak HTTP${outlook}`
 }

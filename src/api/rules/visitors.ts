@@ -2,7 +2,11 @@
 
 import { notice } from '../../model/notices.ts'
 import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
-import { hasPortTwice, httpPortOf, refusesVisitors } from '../../model/services/visitors.ts'
+import {
+  httpPortOf,
+  isHttpPortAlsoPrivate,
+  refusesVisitors,
+} from '../../model/services/visitors.ts'
 import { forWrittenFns, isRollback, type Rule } from './rule.ts'
 
 /** The rollback of an app brings triggers back too, and lists those itself. */
@@ -13,7 +17,7 @@ const portNotices: Rule = forWrittenFns((change, { state }) => {
   const [old, { fn }] = [change.before?.fn, change.after]
   if (old === undefined || !isRollback(change) || !opensAnyPort(old)) return []
   const [trigger] = state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 })
-  const needsTrigger = opensAnyPort(fn) || hasPortTwice(fn)
+  const needsTrigger = opensAnyPort(fn) || isHttpPortAlsoPrivate(fn)
   const opensInvoke = trigger === undefined && !needsTrigger
   if (refusesVisitors(old) === refusesVisitors(fn) && !opensInvoke) return []
   if (refusesVisitors(fn)) {

@@ -127,7 +127,7 @@ export class UpgradeGate {
   guardTrial(tryStart: TryStart): TryStart {
     return async (...args) => {
       const trial = await tryStart(...args)
-      if (trial.isApp) await this.require([webServer])
+      if (trial.servesHttp) await this.require([webServer])
       return trial
     }
   }

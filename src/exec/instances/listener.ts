@@ -14,15 +14,15 @@ const socketName = 'lsnr.sock'
 /** The kind of listener: a plain HTTP server, fnd's runtime, or other http-stream code. */
 interface Listener {
   readonly protocol: 'server' | 'runtime' | 'fdk'
-  /** The code has routes of its own. */
-  readonly isApp: boolean
+  /** The code is an HTTP server with routes of its own, and not a function's handler. */
+  readonly servesHttp: boolean
 }
 
 /** Listeners by the name of the socket that the link leads to. */
 const listeners: ReadonlyMap<string, Listener> = new Map([
-  ['http.sock', { protocol: 'server', isApp: true }],
-  ['app.sock', { protocol: 'runtime', isApp: true }],
-  ['fnd.sock', { protocol: 'runtime', isApp: false }],
+  ['http.sock', { protocol: 'server', servesHttp: true }],
+  ['app.sock', { protocol: 'runtime', servesHttp: true }],
+  ['fnd.sock', { protocol: 'runtime', servesHttp: false }],
 ])
 
 export type ListenerStatus =
@@ -55,7 +55,7 @@ export function findListener(dirFd: number): ListenerStatus {
     closeSync(fd)
     return { kind: 'refused', reason: `${socketName} is not a socket` }
   }
-  const listener = listeners.get(target) ?? { protocol: 'fdk', isApp: false }
+  const listener = listeners.get(target) ?? { protocol: 'fdk', servesHttp: false }
   return { kind: 'ready', fd, path: `/proc/self/fd/${fd}`, ...listener }
 }
 

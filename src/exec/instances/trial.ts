@@ -17,8 +17,11 @@ export interface TrialDeps {
 
 /** What a trial start reveals about the code. */
 export interface Trial {
-  /** The code has routes of its own, and should get all requests below its URL. */
-  readonly isApp: boolean
+  /**
+   * The code is an HTTP server with routes of its own, and so should get all requests below its
+   * URL. False for a function's handler, and for a service that speaks no HTTP.
+   */
+  readonly servesHttp: boolean
   /** For a web service: the status of its response, and what `StartFailure` says of runtimes. */
   readonly status?: number | undefined
   readonly runtime?: string
@@ -38,7 +41,7 @@ export function postponeTrial(spec: FnSpec): Trial | undefined {
   if (policyOf(spec, 'trial').trial !== 'none') return undefined
   const skipped = 'a service with a volume or a private port is started only for real'
   const { tcpPorts, opensAnyPort } = spec.service ?? {}
-  return { isApp: tcpPorts === undefined && !opensAnyPort, skipped, isPostponed: true }
+  return { servesHttp: tcpPorts === undefined && !opensAnyPort, skipped, isPostponed: true }
 }
 
 /**
@@ -59,7 +62,7 @@ export async function tryStart(request: TrialRequest, deps: TrialDeps): Promise<
   const { spec } = request
   if (!spec.isService) return startOnce(request, deps)
   // The service may still fit in place of its old version, or on another node.
-  const skipped = { isApp: true, skipped: 'the node has no memory for another instance' }
+  const skipped = { servesHttp: true, skipped: 'the node has no memory for another instance' }
   using reservation = deps.memory.reserve(spec, 'web')
   if (reservation === undefined) return skipped
   try {
@@ -89,12 +92,12 @@ async function startOnce(
   if (isProbe) {
     const isReusable = policyOf(spec, 'trial').trial === 'reusable'
     await (isReusable ? kept.keep(spec, instance) : instance.stop(0))
-    return { isApp: false }
+    return { servesHttp: false }
   }
   reservation?.markReady()
   await instance.stop(0)
   return {
-    isApp: instance.isApp === true,
+    servesHttp: instance.servesHttp === true,
     status: instance.status,
     portChoice: instance.portChoice,
   }

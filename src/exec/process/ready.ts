@@ -16,7 +16,7 @@ export async function waitUntilReady(
   deadlineMs: number,
   signal: AbortSignal,
   fndUrl: string | undefined,
-): Promise<Pick<Instance, 'connect' | 'isApp'>> {
+): Promise<Pick<Instance, 'connect' | 'servesHttp'>> {
   const plainTo = (target: string | number) => (limits: ExchangeLimits) =>
     new PlainClient(target, limits, fndUrl)
   const dirFd = sandboxed.openSocketsDir()
@@ -25,15 +25,15 @@ export async function waitUntilReady(
       const listener = dirFd === undefined ? undefined : findListener(dirFd)
       if (listener?.kind === 'ready') {
         sandboxed.keep(listener.fd)
-        const { protocol, path, isApp } = listener
-        if (protocol === 'server') return { connect: plainTo(path), isApp }
-        return { connect: limits => new clients[protocol](path, limits), isApp }
+        const { protocol, path, servesHttp } = listener
+        if (protocol === 'server') return { connect: plainTo(path), servesHttp }
+        return { connect: limits => new clients[protocol](path, limits), servesHttp }
       }
       if (listener?.kind === 'refused') {
         throw new FndError('init-failed', { detail: listener.reason })
       }
       const port = sandboxed.port()
-      if (port !== undefined) return { connect: plainTo(port), isApp: true }
+      if (port !== undefined) return { connect: plainTo(port), servesHttp: true }
       if (sandboxed.child.hasExited) throw await failureOf(sandboxed)
       if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
       if (performance.now() >= deadlineMs) throw new FndError('init-timeout')

@@ -13,9 +13,9 @@ import type { WebOptions } from './web.ts'
 /** The last instance of a service with `any-port` that was ready on this node. */
 interface Predecessor {
   readonly command: string
-  isApp: boolean
+  servesHttp: boolean
   ports: readonly number[]
-  /** Updates `isApp` and `ports`. Undefined once the instance stops. */
+  /** Updates `servesHttp` and `ports`. Undefined once the instance stops. */
   refresh: (() => Promise<void>) | undefined
 }
 
@@ -68,7 +68,7 @@ export class ContainerReadiness {
         // then stopped only after as many failures as it would have been without the restart of
         // fnd.
         health: hasHealthCommand && hasStartedLongAgo(start, wait) ? undefined : health,
-        hasSpokenHttp: former ? former.isApp : undefined,
+        hasSpokenHttp: former ? former.servesHttp : undefined,
         settle: () => settle(start, wait, former, hasHealthCommand),
       },
     )
@@ -76,17 +76,17 @@ export class ContainerReadiness {
     return health?.watch(instance, options.failedGraceMs) ?? instance
   }
 
-  async #remember(start: Start, { tcp, isApp }: Instance): Promise<void> {
+  async #remember(start: Start, { tcp, servesHttp }: Instance): Promise<void> {
     const { fnId } = start.spec
     const update = async (): Promise<void> => {
       // A port that is also a private port may have been opened to visitors after the start.
-      own.isApp ||= tcp?.speaksHttp === true
+      own.servesHttp ||= tcp?.speaksHttp === true
       const ports = await openPortsOf(start, own.ports)
       if (ports.length > 0) own.ports = ports
     }
     const own: Predecessor = {
       command: commandOf(start),
-      isApp: isApp === true,
+      servesHttp: servesHttp === true,
       ports: [],
       async refresh() {
         // A slow site may have begun to respond since the last periodic probe.

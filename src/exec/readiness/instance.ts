@@ -174,7 +174,12 @@ class ServiceStart {
       },
       probeSilentPort: () => this.#probeAgain(protocolWaitMsMin),
     }
-    return { ...inner, isApp: first.servesHttp, tcp, stop: graceMs => this.#stop(inner, graceMs) }
+    return {
+      ...inner,
+      servesHttp: first.servesHttp,
+      tcp,
+      stop: graceMs => this.#stop(inner, graceMs),
+    }
   }
 
   #admission(): Admission {

@@ -111,7 +111,7 @@ export class Web {
       exited: exited.then(exit =>
         checks.failedCheck === undefined ? exit : { ...exit, failedCheck: checks.failedCheck },
       ),
-      isApp: true,
+      servesHttp: true,
       portChoice: endpoint.choiceOf?.(this.#target.port),
       ...(status !== undefined && { status }),
       connect: this.#connect,

@@ -22,14 +22,15 @@ export function httpPortOf({ annotations }: Settings): number | undefined {
   return readSettings({ port }, annotations).port
 }
 
-export function hasPortTwice(fn: Settings): boolean {
+/** Whether the port in the setting `port` is listed in `tcp` too. */
+export function isHttpPortAlsoPrivate(fn: Settings): boolean {
   return tcpPortsOf(fn).some(one => one === httpPortOf(fn)) && !opensAnyPort(fn)
 }
 
 /** Whether the service's settings rule out visitors, whichever triggers it has. */
 export function refusesVisitors(fn: Settings): boolean {
   if (opensAnyPort(fn)) return httpPortOf(fn) === undefined
-  return hasPortTwice(fn) && !(sharedPortMarker in fn.annotations)
+  return isHttpPortAlsoPrivate(fn) && !(sharedPortMarker in fn.annotations)
 }
 
 /** Adds the marker to the annotations that a change writes, if that change needs it. */
@@ -38,6 +39,7 @@ export function withSharedPortMarker(written: Annotations, old: Annotations = {}
   if (isStopped({ annotations: written })) return written
   const kept = Object.entries({ ...old, ...written }).filter(([, value]) => value !== '""')
   const isNew =
-    hasPortTwice({ annotations: Object.fromEntries(kept) }) && !hasPortTwice({ annotations: old })
+    isHttpPortAlsoPrivate({ annotations: Object.fromEntries(kept) }) &&
+    !isHttpPortAlsoPrivate({ annotations: old })
   return isNew ? { ...written, [sharedPortMarker]: 'true' } : written
 }

@@ -68,7 +68,7 @@ test('concurrent deploys of one function all return the same objects', async () 
 })
 
 test('an image with more memory than a function may have is tried as a service', async () => {
-  await using own = await openApi({ tryStart: async () => ({ isApp: true, status: 200 }) })
+  await using own = await openApi({ tryStart: async () => ({ servesHttp: true, status: 200 }) })
   await own.store.state.propose({ type: 'cluster.version', version: commandVersion })
   const fn = { name: 'big', image, memory: functionMemoryMbMax + 1 }
   expect((await own.call('POST', '/fnd/v1/trials?app=a&detect=true', fn)).status).toBe(200)

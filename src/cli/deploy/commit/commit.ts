@@ -4,7 +4,7 @@ import { sendChange, unansweredText } from '../../changes.ts'
 import { watchRollouts, withRolloutFailure } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
 import { takesSingleProjects } from '../old-servers/features.ts'
-import { startsInRollout, startsOnlyForReal } from '../plan/stateful.ts'
+import { skipsTrialStart, startsInRollout } from '../plan/stateful.ts'
 import type { Committed, DeployRequest } from '../types.ts'
 import { explainFailure, readFailure, readResult } from './response.ts'
 
@@ -25,7 +25,7 @@ export async function commit(session: Session, request: DeployRequest): Promise<
   const awaited = fns.filter((fn, at) => body.functions[at]?.try_node && startsInRollout(fn))
   using watch = watchRollouts(session, isChecked ? awaited.flatMap(fn => fn.storedId ?? []) : [])
   const interruption =
-    isChecked && !fns.some(startsOnlyForReal)
+    isChecked && !fns.some(skipsTrialStart)
       ? 'nothing was deployed, unless the trial start had just ended; fnd audit shows that'
       : unansweredText
   const describe = () => watch.describeInterruption() ?? interruption

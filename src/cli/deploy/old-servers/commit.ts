@@ -18,7 +18,7 @@ import {
   readFailure,
   readResult,
 } from '../commit/response.ts'
-import { startsOnlyForReal } from '../plan/stateful.ts'
+import { skipsTrialStart } from '../plan/stateful.ts'
 import type { Committed, DeployRequest, ProjectBody } from '../types.ts'
 import { hasImageServices } from './features.ts'
 import { commitInSteps } from './in-steps.ts'
@@ -106,9 +106,9 @@ async function tryStart(session: Session, request: DeployRequest): Promise<Trial
 async function sendSingle(
   session: Session,
   request: DeployRequest,
-  { is_app: isApp, is_postponed: isPostponed, status, skipped, warning }: Trial,
+  { is_app: servesHttp, is_postponed: isPostponed, status, skipped, warning }: Trial,
 ): Promise<Attempt<Stored>> {
-  const body = { ...deployBodyOf(request), is_app: isApp === true, check: isPostponed }
+  const body = { ...deployBodyOf(request), is_app: servesHttp === true, check: isPostponed }
   const { response, ...change } = await sendChange(session, 'POST /fnd/v1/deploys', { body })
   // If the trial start was postponed, a failure of the deploy is reported as a failed start.
   const blamed = isPostponed ? body.name : undefined
@@ -149,7 +149,7 @@ async function findTroubles(
       ? []
       : { fn: fn.name, status, node: version.version === 1 ? node : undefined }
   })
-  if (stored.rollouts && session.flags.wait !== false && fns.some(startsOnlyForReal)) {
+  if (stored.rollouts && session.flags.wait !== false && fns.some(skipsTrialStart)) {
     const { failed, rootErrors } = await waitForRollouts(session, stored.rollouts)
     troubles.push(...failed.map(({ fn, failure }) => ({ fn, node: failure?.node_version })))
     troubles.push(...rootErrors)

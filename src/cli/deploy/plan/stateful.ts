@@ -2,7 +2,7 @@
 import type { UploadedFn } from '../types.ts'
 
 /** Whether the service has a volume or a private port, so its deploy is stored before it starts. */
-export function startsOnlyForReal({ annotations, stored }: UploadedFn): boolean {
+export function skipsTrialStart({ annotations, stored }: UploadedFn): boolean {
   return [
     'fnd.io/volumes',
     'fnd.io/named-volumes',
@@ -15,5 +15,5 @@ export function startsOnlyForReal({ annotations, stored }: UploadedFn): boolean 
 
 /** Whether a service without a trial start replaces a version, so it first starts in a rollout. */
 export function startsInRollout(fn: UploadedFn): boolean {
-  return fn.storedId !== undefined && startsOnlyForReal(fn)
+  return fn.storedId !== undefined && skipsTrialStart(fn)
 }
