@@ -818,7 +818,7 @@ export const mutations: readonly Mutation[] = [
   ),
   singleEdit(
     '65',
-    'a turn is answered with the commit of an earlier one',
+    'a pass is answered with the commit of an earlier one',
     ['epoch'],
     `${redis}/epoch.ts`,
     '(this.#held[0]?.sequence ?? Infinity) <= sequence',
@@ -826,15 +826,15 @@ export const mutations: readonly Mutation[] = [
   ),
   singleEdit(
     '65b',
-    'uncommitted turns pile up without a limit',
+    'uncommitted passes pile up without a limit',
     ['epoch'],
     `${redis}/epoch.ts`,
-    'this.#committingBytes >= turnBytes || ',
+    'this.#committingBytes >= passBytes || ',
     '',
   ),
   singleEdit(
     '65c',
-    'an inline turn runs beside a long request',
+    'an inline pass runs beside a long request',
     ['epoch'],
     `${redis}/epoch.ts`,
     ' || !this.#isIdle',
@@ -842,7 +842,7 @@ export const mutations: readonly Mutation[] = [
   ),
   singleEdit(
     '65d',
-    'an inline turn trips no watch',
+    'an inline pass trips no watch',
     ['epoch'],
     `${redis}/executor.ts`,
     'this.#interests.changed(appId, keys.field())',

@@ -35,7 +35,7 @@ const commands: Readonly<Record<Suite, readonly string[]>> = {
   members: runTests('test/cluster/members/members.test.ts'),
   raft: runTests(...raftTests.map(raftTestPath)),
   driver: runTests(raftTestPath('driver')),
-  epoch: runTests('replication/epoch.test.ts', 'replication/inline-turns'),
+  epoch: runTests('replication/epoch.test.ts', 'replication/inline-passes'),
   sessions: runTests('replication/sessions', 'replication/local-reads', 'replication/chains'),
   store: runTests(
     'test/store/log',

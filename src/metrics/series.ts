@@ -31,7 +31,7 @@ export interface Series {
 /** prom-client's registry, for metrics that are read from elsewhere. */
 export class SeriesRegistry {
   readonly #registry = new Registry()
-  readonly #turns = new Serial()
+  readonly #yields = new Serial()
 
   get contentType(): string {
     return this.#registry.contentType
@@ -62,7 +62,7 @@ export class SeriesRegistry {
 
   /** Yields to the event loop between metrics, which the registry would format all at once. */
   #nextTurn(): Promise<void> {
-    return this.#turns.run(() => nextTurn(systemClock))
+    return this.#yields.run(() => nextTurn(systemClock))
   }
 }
 

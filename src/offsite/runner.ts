@@ -48,7 +48,7 @@ export class OffsiteRunner {
   readonly #log: Logger
   readonly #isStopping: () => boolean
   readonly #hold: QueueHold
-  readonly #turns = new Serial()
+  readonly #jobs = new Serial()
   #jobCount = 0
   #running: { readonly setMs: number; readonly aborter: AbortController } | undefined
   /** The next run, by the monotonic clock. */
@@ -80,7 +80,7 @@ export class OffsiteRunner {
   /** Never rejects. */
   run(kind: JobKind): Promise<JobResult> {
     this.#jobCount += 1
-    return this.#turns.run(async () => {
+    return this.#jobs.run(async () => {
       try {
         return this.isLeader ? await this.#run(kind) : {}
       } catch (cause) {
@@ -96,7 +96,7 @@ export class OffsiteRunner {
   /** Resolves when a job that is outdated by now has ended. */
   settle(): Promise<void> {
     this.#cancelIfOutdated()
-    return this.#turns.settled()
+    return this.#jobs.settled()
   }
 
   #isOwn({ settings }: Offsite): boolean {

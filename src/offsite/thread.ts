@@ -17,13 +17,13 @@ export interface BucketResponse {
 
 declare const self: Worker
 
-const turns = new Serial()
+const requests = new Serial()
 const cancelled = new AbortController()
 let tasks: BucketTasks | undefined
 
 self.onmessage = ({ data }: MessageEvent<BucketRequest>) => {
   if (data === 'cancel') cancelled.abort()
-  void turns.run(async () => self.postMessage(await respond(data)))
+  void requests.run(async () => self.postMessage(await respond(data)))
 }
 
 async function respond(request: BucketRequest): Promise<BucketResponse> {

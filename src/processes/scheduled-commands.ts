@@ -175,7 +175,7 @@ export class ScheduledCommands {
     await pollUntil(systemClock, isIdle, { pollMs, timeoutMs: 2 * lastGraceMsMax })
   }
 
-  /** A change that needs the volume waits for the running commands, and so must get its turn. */
+  /** A change that needs the volume waits for the running commands, so no new one may start. */
   #mayStart(route: FnRoute): boolean {
     if (this.#isClosed || this.#heldBack.includes(route.fn.id)) return false
     const isChanging = route.rollout !== undefined && route.rollout.failure === undefined

@@ -91,7 +91,7 @@ export class Dispatch {
   readonly #placement: Placement
   readonly #leases = new Map<string, Lease>()
   readonly #lanes = new Map<string, Lane>()
-  /** Lanes that may have a call to give out, in the order of their turns. */
+  /** Lanes that may have a call to give out, in the order in which they are served. */
   readonly #ready = new Set<string>()
   /** Lanes whose next call is delayed, and until when. */
   readonly #sleeping = new Map<string, number>()
@@ -147,9 +147,9 @@ export class Dispatch {
   grant(nowMs: number, max: number): readonly Lease[] {
     const granted: Lease[] = []
     const share = Math.ceil(max / this.#ready.size)
-    let turns = Math.min(max, this.#ready.size)
+    let lanesLeft = Math.min(max, this.#ready.size)
     for (const fnId of this.#ready) {
-      if (turns-- === 0 || granted.length >= max) break
+      if (lanesLeft-- === 0 || granted.length >= max) break
       this.#ready.delete(fnId)
       this.#sleeping.delete(fnId)
       this.#grantFromLane(fnId, nowMs, Math.min(max, granted.length + share), granted)

@@ -7,7 +7,7 @@ import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { never } from '../store/queue/rows.ts'
 import { Dispatch, type Grant, type Lease, type Placement } from './dispatch.ts'
-import { nextLimit, turnAt, unlimited } from './pacing/pace.ts'
+import { nextLimit, burstAt, unlimited } from './pacing/pace.ts'
 import type { AttemptReport, ConsumerPort } from './ports.ts'
 
 export interface QueueLeaderDeps {
@@ -130,7 +130,7 @@ export class QueueLeader implements Disposable {
     if (this.#isGrantDue || !this.#dispatch.isReady) return
     for (const peer of this.#peers.values()) if (peer.state === 'unsurveyed') return
     this.#isGrantDue = true
-    const { pauseMs, grantsMax } = turnAt(this.#limit)
+    const { pauseMs, grantsMax } = burstAt(this.#limit)
     if (pauseMs > 0) setTimeout(this.#grant, pauseMs, grantsMax)
     else setImmediate(this.#grant, grantsMax)
   }

@@ -11,10 +11,10 @@ import type { CallRow } from '../store/queue/rows.ts'
 export type Suspicion = SharedFault | 'hang' | undefined
 
 /**
- * `instance`: it gets an extra instance to itself. `turn`: there is no room for one, so it runs
- * while no other queued call of its function does on that node.
+ * `instance`: the attempt gets an extra instance to itself. `exclusive`: there is no room for one,
+ * so it runs while no other queued call of its function does on that node.
  */
-export type Isolation = 'instance' | 'turn' | undefined
+export type Isolation = 'instance' | 'exclusive' | undefined
 
 /** The error of running out of memory begins with this too. */
 const crashed = new FndError('function-died').message
@@ -55,5 +55,5 @@ export function isolationOf(
   const neededMb = (Math.max(1, spec.instancesMin) + 1) * spec.memoryMb
   if (!spec.isCapped && neededMb <= roomMb) return 'instance'
   // Calls that hang in turn would stop their function's queue for the sum of their timeouts.
-  return suspicion === 'hang' ? undefined : 'turn'
+  return suspicion === 'hang' ? undefined : 'exclusive'
 }

@@ -32,10 +32,10 @@ import { splitAt } from './split.ts'
 import { Ticker } from './ticker.ts'
 import { Writer } from './writer.ts'
 
-/** Readys without a write that are handled in one turn. */
-const readysPerTurn = 16
-/** A turn yields to the event loop after this long. */
-const turnMsMax = 5
+/** Readys without a write that are handled in one pass. */
+const readysPerPass = 16
+/** A pass yields to the event loop after this long. */
+const passMsMax = 5
 const listening = { operation: 'reacting to a change of the Raft state' }
 
 export class Member {
@@ -66,9 +66,9 @@ export class Member {
   #notifiedIndex: number
   /** The disk is full. Cleared when a write or an apply succeeds. */
   #isDiskFull = false
-  #isTurnDue = false
-  /** A turn runs or follows at once, so a Ready that ends need not schedule one. */
-  #isInTurn = false
+  #isPassDue = false
+  /** A pass runs or follows at once, so a Ready that ends need not schedule one. */
+  #isInPass = false
   #onIdle: (() => void) | undefined
   readonly #listeners = new Set<() => void>()
 
@@ -149,7 +149,7 @@ export class Member {
     this.#notifySoftState()
     if (this.#isOnlyVoter()) this.#core.campaign()
     this.#ticker.arm()
-    this.#turnSoon()
+    this.#passSoon()
   }
 
   /** Queues messages from the network, in order of arrival. */
@@ -159,7 +159,7 @@ export class Member {
       if (this.#inbox.length >= this.#limits.inboxMax) break
       this.#inbox.push(message)
     }
-    this.#turnSoon()
+    this.#passSoon()
   }
 
   /** Calls `done` with the result once the entry is committed and applied locally. */
@@ -176,7 +176,7 @@ export class Member {
   read(done: ReadDone): void {
     if (this.#state !== 'open') return done(false)
     this.#reads.add(contained(listening, done))
-    this.#turnSoon()
+    this.#passSoon()
   }
 
   /** Whether `read` has nothing to wait for, because this sole voter is up to date. */
@@ -199,7 +199,7 @@ export class Member {
   transfer(to: NodeId): void {
     if (!this.#isRunning()) return
     critical(() => this.#core.transferLeader(to))()
-    this.#turnSoon()
+    this.#passSoon()
   }
 
   /** The transport lost its connection to this peer. */
@@ -258,10 +258,10 @@ export class Member {
     }
     // The next start replays unapplied entries from the log.
     if (this.#applier.isStalled) this.#onIdle()
-    else this.#turnSoon()
+    else this.#passSoon()
   }
 
-  // Turns: one pass over the inbox, the proposals and the core's Readys.
+  // Passes. A pass handles the inbox, the proposals and the core's Readys.
 
   #isRunning(): boolean {
     return this.#state === 'open' || this.#state === 'closing'
@@ -271,7 +271,7 @@ export class Member {
     const refusal = this.#refusal(bytes.length)
     if (refusal === undefined) {
       this.#proposals.add({ bytes, change, done })
-      this.#turnSoon()
+      this.#passSoon()
     } else if (refusal instanceof FndError) done(refusal, undefined)
     else this.#proposals.refuse(done, refusal)
   }
@@ -286,28 +286,28 @@ export class Member {
     return this.#proposals.hasCapacity(bytes, this.#limits) ? undefined : 'write-overload'
   }
 
-  #turnSoon(): void {
-    if (this.#isTurnDue) return
-    this.#isTurnDue = true
-    this.#options.scheduler.soon(this.#runScheduledTurn)
+  #passSoon(): void {
+    if (this.#isPassDue) return
+    this.#isPassDue = true
+    this.#options.scheduler.soon(this.#runScheduledPass)
   }
 
-  readonly #runScheduledTurn = (): void => {
-    this.#isTurnDue = false
-    this.#turn()
+  readonly #runScheduledPass = (): void => {
+    this.#isPassDue = false
+    this.#pass()
   }
 
-  #turn(): void {
+  #pass(): void {
     if (!this.#isRunning()) return
     const { scheduler, log } = this.#options
-    const untilMs = scheduler.monotonicMs() + turnMsMax
+    const untilMs = scheduler.monotonicMs() + passMsMax
     const inbox = this.#inbox
     if (inbox.length > 0) this.#inbox = []
     for (const message of inbox) this.#step(message)
-    this.#isInTurn = true
+    this.#isInPass = true
     for (let count = 0; this.#isRunning(); count++) {
-      if (count === readysPerTurn || (count > 0 && scheduler.monotonicMs() > untilMs)) {
-        this.#turnSoon()
+      if (count === readysPerPass || (count > 0 && scheduler.monotonicMs() > untilMs)) {
+        this.#passSoon()
         break
       }
       if (!this.#isBusy) this.#proposals.appendNext(this.#core, log, this.#limits)
@@ -319,9 +319,9 @@ export class Member {
       if (ready === undefined) break
       this.#handle(ready)
     }
-    this.#isInTurn = false
+    this.#isInPass = false
     if (this.#isBusy || !this.#isRunning()) return
-    if (this.#core.hasReady() || this.#proposals.waitingCount > 0) this.#turnSoon()
+    if (this.#core.hasReady() || this.#proposals.waitingCount > 0) this.#passSoon()
     else this.#onIdle?.()
   }
 
@@ -372,11 +372,11 @@ export class Member {
   /** Continues with a Ready once its write is durable. */
   #handleDurable(ready: Ready, late: readonly Entry[]): void {
     this.#stableIndex = 0
-    this.#isInTurn = true
+    this.#isInPass = true
     this.#route(ready.responses)
     this.#apply(late)
     // Proposals that arrived during the write go to the disk before any other work.
-    this.#turn()
+    this.#pass()
   }
 
   #apply(entries: readonly Entry[]): void {
@@ -389,7 +389,7 @@ export class Member {
     this.#core.advance()
     this.#isBusy = false
     this.#notifyApplied()
-    if (!this.#isInTurn) this.#turnSoon()
+    if (!this.#isInPass) this.#passSoon()
   }
 
   /** Notifies waiters of the applied index, also for entries whose apply was delayed. */
@@ -421,7 +421,7 @@ export class Member {
       if (!this.#isRunning()) return
       if (!isOk) this.#compactor.release(peer)
       this.#core.reportSnapshot(peer, isOk)
-      this.#turnSoon()
+      this.#passSoon()
     })
     try {
       network.sendSnapshot(message, finish)
@@ -459,7 +459,7 @@ export class Member {
     if (isDeposed && this.#leadership.deposedForMs > this.#limits.unknownAfterMs) {
       this.#proposals.rejectAppended('outcome-unknown')
     }
-    this.#turnSoon()
+    this.#passSoon()
   }
 
   #closeComponents(): void {

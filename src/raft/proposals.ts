@@ -1,5 +1,5 @@
 /**
- * Tracks the proposals submitted on this node. A proposal waits for a turn, is appended with an
+ * Tracks the proposals submitted on this node. A proposal waits for a pass, is appended with an
  * index and term, and finishes when that index is applied, with its own entry or another leader's.
  */
 import { assert, FndError } from '../base/errors.ts'

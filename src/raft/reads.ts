@@ -1,6 +1,6 @@
 /**
  * Linearizable reads (thesis 6.4): get a confirmed read index, then wait until it is applied.
- * All reads of a turn share one request to the core.
+ * All reads of one pass of the driver share one request to the core.
  */
 import type { ReadState } from './core/types.ts'
 

@@ -80,7 +80,7 @@ export class KeptInstances {
     return known === undefined
   }
 
-  /** Takes on the always-on functions that are this node's turn, and gives up the others. */
+  /** Takes on the always-on functions that are assigned to this node, and gives up the others. */
   assign(fnId?: string): void {
     for (const kept of fnId === undefined ? this.#all.values() : [this.#all.get(fnId)]) {
       if (kept?.isAlwaysOn)

@@ -22,10 +22,10 @@ test.each([
 test.each([
   ['crash', {}, 'instance'],
   ['hang', {}, 'instance'],
-  ['crash', { isCapped: true }, 'turn'],
-  ['crash', { instancesMin: 2 }, 'turn'],
-  ['crash', { memoryMb: 200 }, 'turn'],
-  ['block', { isCapped: true }, 'turn'],
+  ['crash', { isCapped: true }, 'exclusive'],
+  ['crash', { instancesMin: 2 }, 'exclusive'],
+  ['crash', { memoryMb: 200 }, 'exclusive'],
+  ['block', { isCapped: true }, 'exclusive'],
   ['hang', { isCapped: true }, undefined],
 ] as const)('a suspected %s of a function with %j is isolated by %p', (suspicion, own, way) => {
   const spec = { memoryMb: 128, instancesMin: 0, isCapped: false, ...own }

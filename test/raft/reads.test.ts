@@ -38,7 +38,7 @@ describe('a leader', () => {
     expect(leader.reads).toEqual([{ read: number, index: 1 }])
   })
 
-  test('confirms all reads of a turn with one round, without waiting for the disk', () => {
+  test('confirms all reads of a pass with one round, without waiting for the disk', () => {
     const leader = readyLeader()
     leader.core.propose([new Uint8Array(1)])
     leader.core.ready()
@@ -233,7 +233,7 @@ describe('a follower', () => {
     return member
   }
 
-  test('sends one request to its leader for all reads of a turn', () => {
+  test('sends one request to its leader for all reads of a pass', () => {
     const group = Group.of(3)
     group.campaign(1)
     group.propose(1, 'x')

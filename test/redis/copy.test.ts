@@ -129,7 +129,7 @@ test('an app does not count as unchanged after a flush or a change of leader', a
   }
   const source = await Source.ofApp(send, '*')
   expect(await source.hasChanged()).toBe(false)
-  node.turn({ apps: new Map([['a', '2']]) })
+  node.pass({ apps: new Map([['a', '2']]) })
   expect(await source.hasChanged()).toBeUndefined()
   node = openExecutor({ epoch: 2 })
   expect(await source.hasChanged()).toBeUndefined()

@@ -17,7 +17,7 @@ import {
   readAnswer,
 } from '../../src/redis/replication/messages.ts'
 import { RedisReplica } from '../../src/redis/replication/replica.ts'
-import type { EpochStart, TurnOutput } from '../../src/redis/replication/turns.ts'
+import type { EpochStart, PassOutput } from '../../src/redis/replication/passes.ts'
 import { catchUp, type Secondary } from '../../src/store/machine.ts'
 import { type Bytes, positionKey, Reader, toBuffer } from '../../src/store/redis/codec.ts'
 import { RedisDb } from '../../src/store/redis/db.ts'
@@ -37,9 +37,9 @@ const writeMeanMs = 3
 const installMeanMs = 20
 const upgradeMs = 3000
 
-function hasContinued({ entry, parcels }: TurnOutput): boolean {
+function hasContinued({ entry, parcels }: PassOutput): boolean {
   const decoded = entry === '' ? undefined : decodeRedisEntry(toBuffer(entry))
-  const all = [...parcels, ...(decoded?.type === 'turn' ? decoded.parcels : [])]
+  const all = [...parcels, ...(decoded?.type === 'pass' ? decoded.parcels : [])]
   for (const reader = new Reader(all.map(([, answers]) => answers).join('')); reader.hasMore; ) {
     if (readAnswer(reader).isContinued) return true
   }
@@ -64,7 +64,7 @@ export class SimRedis implements RedisRecords {
   readonly #nodeId: number
   #member: Member | undefined
   #skewMs: number
-  /** The chance that a turn kills its thread, and that a message breaks its connection. */
+  /** The chance that a pass kills its thread, and that a message breaks its connection. */
   readonly #faultChance: number
 
   constructor(context: RedisContext) {
@@ -137,7 +137,7 @@ export class SimRedis implements RedisRecords {
       db: this.db,
       scheduler: process,
       limits,
-      turnBytes: prng.pick([1, 200, 500_000]),
+      passBytes: prng.pick([1, 200, 500_000]),
       // With a third of the seeds, most writes are long requests.
       trialWork: world.seed % 16 > 10 ? { ...trialWork, writtenRows: prng.below(3) } : trialWork,
       apps: () => apps,
@@ -250,14 +250,14 @@ export class SimRedis implements RedisRecords {
         })
       },
       adopt: changes => {
-        world.count('redis: inline turns adopted')
+        world.count('redis: inline passes adopted')
         executor.adopt(changes)
       },
       post: input => {
         process.after(prng.exponential(0.2), () => {
           if (isStopped) return
           running = noBatch
-          const output = executor.turn(input)
+          const output = executor.pass(input)
           if (hasContinued(output)) world.count('redis: batch continued')
           if (this.#isFaulty() && prng.chance(0.3)) events.died('a fault')
           else process.after(prng.exponential(0.2), () => events.output(output))

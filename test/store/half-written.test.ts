@@ -26,11 +26,11 @@ const normal = (index: number, entry: string): CommittedEntry => ({
 const begin = (index: number) =>
   normal(index, encodeRedisEntry({ type: 'begin', leader: 2, failed: noBatch }))
 
-/** Sets every key to the number of the turn. */
-function turn(epoch: number, sequence: number): CommittedEntry {
+/** Sets every key to the number of the pass. */
+function pass(epoch: number, sequence: number): CommittedEntry {
   const effects = keys.map(key => encodeEffect(key, `${sequence}`)).join('')
   const fields = { epoch, sequence, nowMs: 0, isDeletion: false, effects, parcels: [] }
-  return normal(epoch + sequence, encodeRedisEntry({ type: 'turn', ...fields }))
+  return normal(epoch + sequence, encodeRedisEntry({ type: 'pass', ...fields }))
 }
 
 const valuesIn = (rows: { get(key: string): string | undefined }) =>
@@ -39,7 +39,7 @@ const valuesIn = (rows: { get(key: string): string | undefined }) =>
 /** The log has the survivor's nine entries, and the first `logged` of three Redis entries. */
 async function crashWhileWriting(dir: string, logged: number) {
   const storeDir = await createSurvivor(dir)
-  const entries = [begin(10), turn(10, 1), turn(10, 2)]
+  const entries = [begin(10), pass(10, 1), pass(10, 2)]
   const log = await openLog(storeDir)
   await writeLog(log, { entries: entries.slice(0, logged), hardState: log.hardState })
   const file = new LmdbRedis(join(storeDir, 'redis.mdb'))
@@ -100,11 +100,11 @@ test('a copy waits for the write that runs, and the next write waits for the cop
   await using file = new RedisFile({ dir: dir.path, stagedDir: dir.path, thread })
   const { db } = file
   db.checkCapacity([begin(1)])
-  db.apply([begin(1), turn(1, 1)])
+  db.apply([begin(1), pass(1, 1)])
   db.flush(() => undefined)
   const onBegun = await new Promise<() => void>(resolve => db.whenWhole(resolve))
   expect(db.durablePosition.sequence).toBe(1)
-  db.apply([turn(1, 2)])
+  db.apply([pass(1, 2)])
   const written = file.waitUntilDurable()
   await Bun.sleep(300)
   expect(db.durablePosition.sequence).toBe(1)
@@ -122,7 +122,7 @@ test('a copy is whole although one write follows the other', async () => {
   let isWriting = true
   const writeNext = () => {
     if (!isWriting) return
-    db.apply([turn(1, db.position.sequence + 1)])
+    db.apply([pass(1, db.position.sequence + 1)])
     db.flush(writeNext)
   }
   writeNext()

@@ -14,9 +14,9 @@ const keys = ['\x01a', '\x01b', '\x01c']
 /** The first entry begins an epoch, and each later one sets every key to its index. */
 function entryAt(index: number, padding = ''): CommittedEntry {
   const effects = keys.map(key => encodeEffect(key, `${index}${padding}`)).join('')
-  const turn = { epoch: 1, sequence: index - 1, nowMs: 0, isDeletion: false, effects, parcels: [] }
+  const pass = { epoch: 1, sequence: index - 1, nowMs: 0, isDeletion: false, effects, parcels: [] }
   const entry = encodeRedisEntry(
-    index === 1 ? { type: 'begin', leader: 1, failed: noBatch } : { type: 'turn', ...turn },
+    index === 1 ? { type: 'begin', leader: 1, failed: noBatch } : { type: 'pass', ...pass },
   )
   return { index, term: 1, kind: 'normal', bytes: toBuffer(entry) }
 }

@@ -134,9 +134,9 @@ test('Redis applies nothing of an entry that cannot be read to its end', () => {
   using faults = collectFaults()
   const records = { get: () => undefined, write: () => undefined }
   const db = new RedisDb({ records, create: () => records, scheduler })
-  const turn = (effects: string) =>
+  const pass = (effects: string) =>
     ({
-      type: 'turn',
+      type: 'pass',
       epoch: 1,
       sequence: 1,
       nowMs: 1,
@@ -147,8 +147,8 @@ test('Redis applies nothing of an entry that cannot be read to its end', () => {
   const results = db.apply(
     [
       { type: 'begin', leader: 1, failed: noBatch } as const,
-      turn(encodeEffect('half', '1') + encodeEffect('cut', 'value').slice(0, -3)),
-      turn(encodeEffect('whole', '1')),
+      pass(encodeEffect('half', '1') + encodeEffect('cut', 'value').slice(0, -3)),
+      pass(encodeEffect('whole', '1')),
     ].map((entry, at) => rawEntry(at + 1, Buffer.from(encodeRedisEntry(entry), 'latin1'))),
   )
   expect([results, db.get('half'), db.get('whole')]).toEqual([[true, false, true], undefined, '1'])

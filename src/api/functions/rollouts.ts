@@ -30,10 +30,10 @@ export function rolloutsApi(deps: RolloutsDeps): RouteHandlers {
     'POST /fnd/v1/fns/:fn_id/restart': async ({ params, body, request }) => {
       const id = idFrom(params.fn_id)
       const fn = state.fn(id)
-      // A member's rollout stops it first anyway, but waits for its turn.
-      const takesTurn =
+      // A member's rollout stops it first anyway, but only when its replica group can spare it.
+      const waitsForGroup =
         replicaGroupOf(fn?.annotations) && mountsVolume(fn?.annotations) && !isStopped(fn)
-      const stopsFirst = body.stop_first === true && !takesTurn
+      const stopsFirst = body.stop_first === true && !waitsForGroup
       const command = { type: 'fn.restart', id, atMs: clock.nowMs(), stopsFirst } as const
       return deletedResponse(await guard.adminRequestOf(request).propose(command))
     },

@@ -36,7 +36,7 @@ const fetchesMax = 4
 export class FileFetcher {
   readonly #deps: FileFetcherDeps
   readonly #fetches = new Map<string, Fetch>()
-  /** Fetches that wait for their turn, in order. */
+  /** Fetches that have not started yet, in order. */
   readonly #urgent = new Set<Fetch>()
   readonly #background = new Set<Fetch>()
   #running = 0
@@ -61,8 +61,8 @@ export class FileFetcher {
       if (isUrgent && this.#background.delete(known)) this.#urgent.add(known)
       return known.done
     }
-    const turn = Promise.withResolvers<void>()
-    const fetch = { done: turn.promise.then(() => this.#run(hash)), start: turn.resolve }
+    const started = Promise.withResolvers<void>()
+    const fetch = { done: started.promise.then(() => this.#run(hash)), start: started.resolve }
     this.#fetches.set(hash, fetch)
     const queue = isUrgent ? this.#urgent : this.#background
     queue.add(fetch)

@@ -504,7 +504,7 @@ export class Inventory<C extends object> {
   toMeasure(cpus: number): InstanceId[] {
     const fleets = [...this.fleets.values()].filter(fleet => fleet.isMeasured(cpus))
     const found: InstanceId[] = []
-    for (let turn = 0; turn < fleets.length && found.length < measuredMax; turn += 1) {
+    for (let seen = 0; seen < fleets.length && found.length < measuredMax; seen += 1) {
       this.#measureCursor += 1
       const instances = fleets[this.#measureCursor % fleets.length]?.instances ?? []
       for (const { phase, id } of instances) if (phase === 'ready') found.push(id)

@@ -10,7 +10,7 @@ const turnMs = 2
 
 export class HandshakeQueue {
   readonly #nowMs: () => number
-  /** By client address, in the order of their turns. No set is empty. */
+  /** By client address, in the order in which they are served. No set is empty. */
   readonly #waiting = new Map<string, Set<() => void>>()
   #isScheduled = false
 

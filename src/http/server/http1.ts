@@ -112,7 +112,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     if (this.#upgraded !== undefined) return this.#upgraded.ended()
     this.#hasClientEnded = true
     if (this.#body !== undefined) this.#close()
-    // Pipelined requests may still wait for their turn.
+    // Pipelined requests may still be waiting.
     else if (this.#phase === 'idle') this.#readHead()
     else if (this.#phase === 'awaited') {
       this.#phase = 'probed'

@@ -16,7 +16,7 @@ export class SearchThread implements Disposable {
   #isClosed = false
 
   /**
-   * Scans run one at a time. `plan` is called when it is this one's turn, so that those which wait
+   * Scans run one at a time. `plan` is called when this scan begins, so that those which wait
    * hold no blocks. Rejects with `FndError`.
    */
   scan(plan: () => ScanRequest): Promise<ScanResponse> {

@@ -145,7 +145,7 @@ export async function* mapAhead<T, R>(
   const running: Promise<R>[] = []
   for (const item of items) {
     const result = task(item)
-    // A failure is thrown when its turn comes.
+    // A failure is thrown when its result is yielded.
     result.catch(() => undefined)
     running.push(result)
     if (running.length === laneCount) yield* running.splice(0, 1)

@@ -48,14 +48,15 @@ interface Lane {
   /** When it last had no attempts waiting, or gave half of them back for other nodes to share. */
   sharedMs: number
   /** Since when it has had attempts in the pool without a break. */
-  turnFromMs: number
+  occupiedFromMs: number
 }
 
 /** The rest of the memory stays free for synchronous calls. */
 const queueShare = 0.75
 /** Past its first instance, a function takes at most this share of what other lanes leave. */
 const laneShare = 2 / 3
-const turnMs = 2000
+/** How long a lane goes on admitting attempts while another lane waits for memory. */
+const timeSliceMs = 2000
 /** A pool that has started no instance for a waiting call by then is not going to. */
 const stuckMs = 1500
 
@@ -64,7 +65,7 @@ export class Admission {
   readonly #services: ServiceLimits
   readonly #lanes = new Map<string, Lane>()
   readonly #laneOf = new Map<Attempt, Lane>()
-  /** The lane that found no memory for one instance. Others give up their turns to let it in. */
+  /** The lane that found no memory for one instance. Others yield after `timeSliceMs`. */
   #next: { readonly id: string; readonly neededMb: number; readonly untilMs: number } | undefined
   #isDue = false
 
@@ -93,7 +94,7 @@ export class Admission {
       isServiceBusy: false,
       progressMs: 0,
       sharedMs: performance.now(),
-      turnFromMs: 0,
+      occupiedFromMs: 0,
     }
     this.#lanes.set(id, lane)
     this.#laneOf.set(attempt, lane)
@@ -163,7 +164,7 @@ export class Admission {
 
   #isAtOwnLimit(lane: Lane): boolean {
     const isFull = lane.admitted.size >= this.#slotsMaxOf(lane)
-    return isFull || lane.isServiceBusy || isTakingTurns(lane) || this.#exceedsQuota(lane)
+    return isFull || lane.isServiceBusy || isBlockedByExclusive(lane) || this.#exceedsQuota(lane)
   }
 
   /** Whether the app's quota has no room for one more attempt. */
@@ -190,7 +191,7 @@ export class Admission {
     const nowMs = performance.now()
     const count = lane.pending.size + lane.backlog.length
     if (count === 0 || (load?.starting ?? 0) > 0) lane.progressMs = lane.sharedMs = nowMs
-    if (nowMs - lane.progressMs > stuckMs) this.#returnToLeader(lane, isNextInTurn(lane) ? 1 : 0)
+    if (nowMs - lane.progressMs > stuckMs) this.#returnToLeader(lane, waitsToRunAlone(lane) ? 1 : 0)
     else if (nowMs - lane.sharedMs > stuckMs) {
       lane.sharedMs = nowMs
       this.#returnToLeader(lane, Math.ceil(count / 2))
@@ -219,7 +220,7 @@ export class Admission {
     lane.isServiceBusy = false
     while (
       lane.backlog.length > 0 &&
-      !isTakingTurns(lane) &&
+      !isBlockedByExclusive(lane) &&
       this.#hasRoom(lane) &&
       this.#mayAdmit(lane, load)
     ) {
@@ -229,7 +230,7 @@ export class Admission {
       lane.admitted.add(attempt)
       // A few attempts need not wait for a service's streams, but a backlog must not flood it.
       attempt.needsSlot = lane.admitted.size > concurrency
-      lane.isExclusive = needsTurn(attempt)
+      lane.isExclusive = mustRunAlone(attempt)
       lane.pending.add(attempt)
       attempt.earlierWaitMs = performance.now() - attempt.readyMs
       try {
@@ -262,7 +263,7 @@ export class Admission {
     const { size } = lane.admitted
     const nowMs = performance.now()
     const next = this.#next !== undefined && this.#next.untilMs > nowMs ? this.#next : undefined
-    if (size > 0 && next !== undefined && nowMs - lane.turnFromMs > turnMs) return false
+    if (size > 0 && next !== undefined && nowMs - lane.occupiedFromMs > timeSliceMs) return false
     const neededMb = this.#memoryMbOf(lane, size + 1)
     if (neededMb === this.#memoryMbOf(lane, size)) return true
     const { othersMb } = this.#memoryBeside(lane)
@@ -270,10 +271,10 @@ export class Admission {
     if (size > 0 && this.#exceedsQuota(lane)) return false
     const fits = (mb: number) => othersMb === 0 || othersMb + mb <= shareMb
     if (size > 0) return neededMb <= (shareMb - othersMb) * laneShare
-    lane.turnFromMs = nowMs
+    lane.occupiedFromMs = nowMs
     const { id } = lane
     if (next !== undefined && next.id !== id) return fits(neededMb) && !fits(next.neededMb)
-    this.#next = fits(neededMb) ? undefined : { id, neededMb, untilMs: nowMs + turnMs }
+    this.#next = fits(neededMb) ? undefined : { id, neededMb, untilMs: nowMs + timeSliceMs }
     return fits(neededMb)
   }
 
@@ -302,15 +303,15 @@ export class Admission {
   }
 }
 
-function needsTurn(attempt: Attempt | undefined): boolean {
-  return attempt?.isolation === 'turn' && !attempt.isAborted
+function mustRunAlone(attempt: Attempt | undefined): boolean {
+  return attempt?.isolation === 'exclusive' && !attempt.isAborted
 }
 
-function isTakingTurns({ admitted, isExclusive, backlog }: Lane): boolean {
-  return admitted.size > 0 && (isExclusive || needsTurn(backlog[0]))
+function isBlockedByExclusive({ admitted, isExclusive, backlog }: Lane): boolean {
+  return admitted.size > 0 && (isExclusive || mustRunAlone(backlog[0]))
 }
 
-/** Such an attempt stays while its lane drains, since no node would drain if it moved on. */
-function isNextInTurn({ admitted, pending, backlog }: Lane): boolean {
-  return admitted.size > 0 && pending.size === 0 && needsTurn(backlog[0])
+/** An attempt that must run alone stays while its lane drains. If it moved on, no lane would. */
+function waitsToRunAlone({ admitted, pending, backlog }: Lane): boolean {
+  return admitted.size > 0 && pending.size === 0 && mustRunAlone(backlog[0])
 }

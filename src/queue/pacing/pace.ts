@@ -10,8 +10,9 @@ const pauseMsMax = 20
 /** Calls a second. */
 export const unlimited = Number.POSITIVE_INFINITY
 
-export interface Turn {
-  /** The wait before the turn. */
+/** The calls that the leader grants at once. */
+export interface Burst {
+  /** The wait before the burst. */
   readonly pauseMs: number
   readonly grantsMax: number
 }
@@ -23,8 +24,8 @@ export function nextLimit(limit: number, pressure: number | undefined): number {
   return Math.max(perSecondMin, Math.min(perSecondMax, limit * factor))
 }
 
-/** A turn delays the callers that arrive during it, so a low limit has small turns. */
-export function turnAt(limit: number): Turn {
+/** A burst delays the callers that arrive during it, so a low limit has small bursts. */
+export function burstAt(limit: number): Burst {
   if (limit >= perSecondMax) return { pauseMs: 0, grantsMax: 256 }
   const pauseMs = Math.round(pauseMsMax * Math.sqrt(perSecondMin / limit))
   return { pauseMs, grantsMax: Math.round((limit * pauseMs) / 1000) }

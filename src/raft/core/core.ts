@@ -280,7 +280,7 @@ export class RaftCore {
     return messages
   }
 
-  /** All reads of a turn share one round of heartbeats, or one request to the leader. */
+  /** The reads of a driver's pass share one round of heartbeats, or one request to the leader. */
   #sendReads(): void {
     const state = this.#state
     if (!state.reads.hasWaiting) return

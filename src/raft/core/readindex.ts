@@ -21,7 +21,7 @@ interface ReadRound {
   readonly requests: readonly ReadRequest[]
 }
 
-/** One `MsgReadIndex` to the leader, for all reads of a turn. */
+/** One `MsgReadIndex` to the leader, for all reads of one pass of the driver. */
 interface ForwardedRequest {
   readonly reads: readonly number[]
   ticks: number

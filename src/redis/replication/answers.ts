@@ -1,11 +1,11 @@
-/** The answers of the executor's current turn. Those with effects travel in its entry. */
+/** The answers of the executor's current pass. Those with effects travel in its entry. */
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Parcel } from '../../store/redis/entry.ts'
 import type { AppQueues } from './app-queues.ts'
 import { encodeAnswer, pauseId } from './messages.ts'
 
 export class Answers {
-  /** The size of this turn's replies, including those of the running batch. */
+  /** The size of this pass's replies, including those of the running batch. */
   bytes = 0
   /** Whether all nodes understand `pauseId`. */
   mayPause = false

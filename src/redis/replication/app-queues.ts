@@ -135,7 +135,7 @@ export class AppQueues {
     return app
   }
 
-  /** Returns the app whose turn it is, among those that have work. */
+  /** Returns the app that runs next, among those that have work. */
   next(hasWork: (app: AppQueue) => boolean): AppQueue | undefined {
     let least: AppQueue | undefined
     for (const app of this.#active) {

@@ -6,7 +6,7 @@
  * An answer without effects is not logged, so it can be lost, and its batch then runs again. That
  * must not happen after a later batch has had effects, which therefore logs the earlier answers.
  *
- * The rest of a batch that a turn has cut is a link like any other, and follows the batch's start.
+ * The rest of a batch that a pass has cut is a link like any other, and follows the batch's start.
  */
 import { type Bytes, copyOf } from '../../store/redis/codec.ts'
 import type { Batch } from './messages.ts'

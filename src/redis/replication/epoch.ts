@@ -13,7 +13,7 @@ import { pagesVersion } from '../data/pages.ts'
 import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits, OnFault } from '../types.ts'
 import { EpochClock } from './clock.ts'
-import { InlineTurns } from './inline-turns.ts'
+import { InlinePasses } from './inline-passes.ts'
 import type { LongInput, LongResult } from './long/run.ts'
 import {
   type Channel,
@@ -23,21 +23,21 @@ import {
   type StreamHello,
 } from './messages.ts'
 import type { Apps } from './rows/spaces.ts'
-import type { EpochStart, InlineChanges, StreamMessage, TurnInput, TurnOutput } from './turns.ts'
+import type { EpochStart, InlineChanges, StreamMessage, PassInput, PassOutput } from './passes.ts'
 
 export interface ExecutorThread {
-  /** Runs one turn, whose output arrives in a later turn of the event loop. */
-  post(input: TurnInput): void
-  /** Takes effect before the next turn. It is called only between turns. */
+  /** Runs one pass, whose output arrives in a later turn of the event loop. */
+  post(input: PassInput): void
+  /** Takes effect before the next pass. It is called only between passes. */
   adopt(changes: InlineChanges): void
-  /** Runs a long request beside the turns. */
+  /** Runs a long request beside the passes. */
   runLong(input: LongInput): void
   /** Returns the batch that was running. */
   stop(): BatchName
 }
 
 export interface ThreadEvents {
-  output(output: TurnOutput): void
+  output(output: PassOutput): void
   longResult(result: LongResult): void
   died(reason: string): void
 }
@@ -49,7 +49,7 @@ export interface EpochDeps {
   readonly wallMs: () => number
   readonly limits: ExecutionLimits
   /** See `EpochStart`. */
-  readonly turnBytes: number
+  readonly passBytes: number
   readonly trialWork: WorkLimits
   readonly apps: () => Apps
   readonly spareBytes: () => number
@@ -58,20 +58,20 @@ export interface EpochDeps {
   readonly onFault: OnFault
 }
 
-/** A turn that takes this long has escaped the limits of commands. */
+/** A pass that takes this long has escaped the limits of commands. */
 const stuckMs = 30_000
 /** The event loop copies messages to the thread in parts of about this size. */
 const inputBytesMax = 2 * 2 ** 20
 /**
- * The next turn waits this long for the last entry to commit, because fewer and larger entries cost
- * less. Where commits take longer, turns overlap with them.
+ * The next pass waits this long for the last entry to commit, because fewer and larger entries cost
+ * less. Where commits take longer, passes overlap with them.
  */
 const overlapAfterMs = 2
-/** A turn with this much input is worth an entry, and runs while the one before is written. */
+/** A pass with this much input is worth an entry, and runs while the one before is written. */
 const overlapBytes = 2048
 /** Entries that may await their commit, and likewise reads their confirmation. */
 const inFlightMax = 32
-/** The executor gets the effects of inline turns at this size, or before its next turn. */
+/** The executor gets the effects of inline passes at this size, or before its next pass. */
 const adoptAtBytes = 32 * 1024
 
 export class Epoch {
@@ -83,17 +83,17 @@ export class Epoch {
   readonly #clock: EpochClock
   readonly #channels = new Map<number, Channel>()
   readonly #fenced = new Set<number>()
-  readonly #unconfirmed: TurnOutput[] = []
+  readonly #unconfirmed: PassOutput[] = []
   /** Confirmed answers that wait for an entry. */
-  readonly #held: TurnOutput[] = []
+  readonly #held: PassOutput[] = []
   readonly #messages: StreamMessage[] = []
   #messageBytes = 0
-  readonly #inline: InlineTurns
+  readonly #inline: InlinePasses
   #longResults: LongResult[] | undefined
   #hasNewApps = true
-  /** The executor has work of its own, so it needs a turn even without messages. */
+  /** The executor has work of its own, so it needs a pass even without messages. */
   #isDue = true
-  /** See `TurnOutput.isIdle`. */
+  /** See `PassOutput.isIdle`. */
   #isIdle = false
   #isBusy = false
   #confirmingCount = 0
@@ -101,7 +101,7 @@ export class Epoch {
   /** The entries that are proposed and not yet applied. */
   #committingCount = 0
   #committingBytes = 0
-  /** The next turn waits until then for the last entry. */
+  /** The next pass waits until then for the last entry. */
   #pausedUntilMs = 0
   #cancelPause: (() => void) | undefined
   /** Wakes the idle thread, or gives up on the busy one. */
@@ -109,15 +109,15 @@ export class Epoch {
 
   /** Must be created while the epoch has only its `begin` entry. `appsChanged` starts it. */
   constructor(deps: EpochDeps, onEnd: (failed: BatchName) => void) {
-    const { db, limits, turnBytes, trialWork } = deps
+    const { db, limits, passBytes, trialWork } = deps
     const { epoch, nowMs } = db.position
     this.number = epoch
     this.#deps = deps
     this.#onEnd = onEnd
-    this.#inline = new InlineTurns(deps)
+    this.#inline = new InlinePasses(deps)
     this.#clock = new EpochClock(nowMs, deps.scheduler.monotonicMs())
     this.#thread = deps.startThread(
-      { epoch, nowMs, effects: db.unwrittenEffects(), limits, turnBytes, trialWork },
+      { epoch, nowMs, effects: db.unwrittenEffects(), limits, passBytes, trialWork },
       {
         output: output => this.#contain(() => this.#handleOutput(output)),
         longResult: result => {
@@ -209,19 +209,19 @@ export class Epoch {
     return this.#isDue || this.#messages.length > 0
   }
 
-  /** One turn runs at a time, so that what arrives meanwhile shares the next. */
+  /** One pass runs at a time, so that what arrives meanwhile shares the next. */
   #pump(): void {
     if (!this.#hasWork || this.#isBusy || this.#isOver) return
     if (this.#committingCount === 0) {
-      if (!this.#runInline()) this.#postTurn()
+      if (!this.#runInline()) this.#postPass()
       return
     }
-    const { scheduler, turnBytes } = this.#deps
+    const { scheduler, passBytes } = this.#deps
     // Every app's next answer waits for these entries, so one app must not pile them up.
-    if (this.#committingBytes >= turnBytes || this.#committingCount >= inFlightMax) return
+    if (this.#committingBytes >= passBytes || this.#committingCount >= inFlightMax) return
     const pauseMs = this.#pausedUntilMs - scheduler.monotonicMs()
     const mayOverlap = this.#committingCount === 1 && this.#messageBytes >= overlapBytes
-    if (pauseMs <= 0 || mayOverlap) this.#postTurn()
+    if (pauseMs <= 0 || mayOverlap) this.#postPass()
     else this.#cancelPause ??= scheduler.after(Math.ceil(pauseMs), this.#handlePauseOver)
   }
 
@@ -236,7 +236,7 @@ export class Epoch {
     this.#pausedUntilMs = 0
   }
 
-  /** Returns false if the turn needs the executor. All entries must be applied. */
+  /** Returns false if the pass needs the executor. All entries must be applied. */
   #runInline(): boolean {
     const { db, spareBytes } = this.#deps
     if (this.#isDue || !this.#isIdle || spareBytes() < 0) return false
@@ -255,7 +255,7 @@ export class Epoch {
     if (changes !== undefined) this.#thread.adopt(changes)
   }
 
-  #postTurn(): void {
+  #postPass(): void {
     this.#endPause()
     this.#handOverInlineChanges()
     const { db, apps, spareBytes, clusterVersion } = this.#deps
@@ -294,7 +294,7 @@ export class Epoch {
     this.#cancelTimer = this.#deps.scheduler.after(delayMs, run)
   }
 
-  #handleOutput(output: TurnOutput): void {
+  #handleOutput(output: PassOutput): void {
     if (this.#isOver) return
     this.#isBusy = false
     this.#isIdle = output.isIdle
@@ -310,7 +310,7 @@ export class Epoch {
     this.#pump()
   }
 
-  /** An entry that takes effect also proves that the epoch was current when the turn ran. */
+  /** An entry that takes effect also proves that the epoch was current when the pass ran. */
   #propose(entry: Bytes, parcels: readonly Parcel[]): void {
     const { member, scheduler } = this.#deps
     const bytes = entry.length
@@ -324,23 +324,23 @@ export class Epoch {
         if (--this.#committingCount === 0) this.#endPause()
         this.#release()
         this.#send(parcels)
-        // Clients that were just answered can join the next turn if their sockets are read first.
+        // Clients that were just answered can join the next pass if their sockets are read first.
         if (this.#hasWork) scheduler.soon(() => scheduler.soon(this.#pumpSafely))
       }),
     )
   }
 
-  /** A read confirms the turns that ended before it began. */
+  /** A read confirms the passes that ended before it began. */
   #confirm(): void {
     if (this.#confirmingCount >= inFlightMax || this.#unconfirmed.length === 0) return
     const { member, db } = this.#deps
-    const turns = this.#unconfirmed.splice(0)
+    const passes = this.#unconfirmed.splice(0)
     this.#confirmingCount += 1
     member.read(isConfirmed =>
       this.#contain(() => {
         if (!isConfirmed || db.position.epoch !== this.number) return this.end()
         this.#confirmingCount -= 1
-        for (const turn of turns) this.#held.push(turn)
+        for (const pass of passes) this.#held.push(pass)
         this.#release()
         this.#confirm()
       }),

@@ -1,5 +1,5 @@
 /**
- * Runs the batches of one epoch on the leader. A turn executes what has arrived, and returns at
+ * Runs the batches of one epoch on the leader. A pass executes what has arrived, and returns at
  * most one log entry, with the changed rows and the answers to the batches that changed them. It
  * does no I/O of its own; a node runs it in a thread (thread.ts).
  */
@@ -39,7 +39,7 @@ import { Overlay } from './rows/overlay.ts'
 import type { StoredRows } from './rows/ranges.ts'
 import { type Apps, Spaces } from './rows/spaces.ts'
 import { Sweeper } from './sweeper.ts'
-import type { EpochStart, InlineChanges, TurnInput, TurnOutput } from './turns.ts'
+import type { EpochStart, InlineChanges, PassInput, PassOutput } from './passes.ts'
 import { UnservedWaiters } from './unserved-waiters.ts'
 import { applyWatches } from './watches.ts'
 
@@ -54,9 +54,9 @@ export interface ExecutorPorts extends ContextPorts {
 }
 
 const mib = 1024 * 1024
-/** With a turn's earlier batches, an entry stays below Raft's limit of 8 MiB. */
+/** With a pass's earlier batches, an entry stays below Raft's limit of 8 MiB. */
 const requestBytesMax = 6 * mib
-const turnMsMax = 5
+const passMsMax = 5
 const sweepRows = 250
 
 const writeSizeReply =
@@ -101,8 +101,8 @@ export class Executor {
   /** When the running work must yield, on the monotonic clock. */
   #deadlineMs = 0
   #isTimeLogged = false
-  /** The last turn had no room for requests, so the next belongs to them. */
-  #hasSweepFilledTurn = false
+  /** The last pass had no room for requests, so the next belongs to them. */
+  #hasSweepFilledPass = false
 
   constructor({ effects, ...start }: EpochStart, ports: ExecutorPorts) {
     this.#start = start
@@ -116,7 +116,7 @@ export class Executor {
       queues: this.#queues,
       interests: this.#interests,
       answers: this.#answers,
-      sliceBytes: Math.max(16, start.turnBytes >> 2),
+      sliceBytes: Math.max(16, start.passBytes >> 2),
       addWaiter: waiter => this.#addWaiter(waiter),
       collectGarbage: appId => this.#sweepWith(collectGarbage, appId) === true,
       logTime: () => {
@@ -133,23 +133,23 @@ export class Executor {
     return this.#overlay.changedRowCount
   }
 
-  turn(input: TurnInput): TurnOutput {
+  pass(input: PassInput): PassOutput {
     const ports = this.#ports
     this.#accept(input)
     this.#mayPageStrings = input.mayPageStrings
     this.#mayContinue = input.mayContinue
     const startedMs = ports.monotonicMs()
-    this.#deadlineMs = startedMs + turnMsMax
-    const isSweeping = startedMs >= this.#sweeper.dueMs && !this.#hasSweepFilledTurn
+    this.#deadlineMs = startedMs + passMsMax
+    const isSweeping = startedMs >= this.#sweeper.dueMs && !this.#hasSweepFilledPass
     if (isSweeping) this.#sweeper.run(startedMs, this.#mustYield)
-    if (isSweeping || !input.isPartial) this.#hasSweepFilledTurn = isSweeping && this.#isFull
+    if (isSweeping || !input.isPartial) this.#hasSweepFilledPass = isSweeping && this.#isFull
     if (!input.isPartial) this.#serveApps()
     ports.onRun(0, 0)
     const endedMs = ports.monotonicMs()
     for (const { stream, batch, block } of this.#interests.takeOverdue(endedMs)) {
       this.#answer(stream, batch, newProgress([block.timeoutReply]))
     }
-    return this.#finishTurn(input.spareBytes < 0, endedMs)
+    return this.#finishPass(input.spareBytes < 0, endedMs)
   }
 
   /** Brings the executor to where it would be had it run the inline turns itself. */
@@ -158,7 +158,7 @@ export class Executor {
     this.#clock.nowMs = Math.max(this.#clock.nowMs, nowMs)
     for (const [appId, { bytes, writes, expired, changedKeys }] of apps) {
       const space = this.#spaces.byApp.get(appId)
-      assert(space !== undefined, 'inline turns run only for apps that the executor knows')
+      assert(space !== undefined, 'inline passes run only for apps that the executor knows')
       space.bytes = bytes
       space.savedBytes = bytes
       space.counters.writes += writes
@@ -171,7 +171,7 @@ export class Executor {
     while (ids.hasMore) this.#chains.adopt(ids.uint(), ids.uint(), ids.uint())
   }
 
-  #accept(input: TurnInput): void {
+  #accept(input: PassInput): void {
     const { messages, apps, durableSequence, spareBytes, isUpgraded } = input
     this.#answers.mayPause = isUpgraded
     this.#work = isUpgraded ? this.#start.trialWork : entryWork
@@ -180,7 +180,7 @@ export class Executor {
     // Commands then refuse what may add data, as they do for a full app.
     this.#limits = spareBytes < 0 ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
     if (apps !== undefined) this.#setApps(apps)
-    this.#long.beginTurn(input)
+    this.#long.beginPass(input)
     for (const reader = new Reader(messages); reader.hasMore; ) {
       const stream = reader.uint()
       const operations = new Reader(reader.field())
@@ -228,12 +228,12 @@ export class Executor {
   #serveApps(): void {
     const startedMs = this.#ports.monotonicMs()
     // A batch that has begun gets more time, because each cut costs a further answer.
-    this.#deadlineMs = startedMs + 2 * turnMsMax
+    this.#deadlineMs = startedMs + 2 * passMsMax
     let nowMs = startedMs
-    for (let count = 0; !this.#isFull && nowMs - startedMs <= turnMsMax; count++) {
+    for (let count = 0; !this.#isFull && nowMs - startedMs <= passMsMax; count++) {
       const app = this.#queues.next(this.#hasWork)
-      // Answers leave at the end of the turn, so a slow app starts a turn of its own.
-      if (app === undefined || (count > 0 && app.lastMs > turnMsMax)) return
+      // Answers leave at the end of the pass, so a slow app starts a pass of its own.
+      if (app === undefined || (count > 0 && app.lastMs > passMsMax)) return
       this.#serve(app)
       const beforeMs = nowMs
       nowMs = this.#ports.monotonicMs()
@@ -264,10 +264,10 @@ export class Executor {
   readonly #mustYield = (): boolean => this.#isFull || this.#ports.monotonicMs() > this.#deadlineMs
 
   get #isFull(): boolean {
-    return this.#overlay.effectBytes + this.#answers.bytes >= this.#start.turnBytes
+    return this.#overlay.effectBytes + this.#answers.bytes >= this.#start.passBytes
   }
 
-  #finishTurn(isDeletion: boolean, nowMs: number): TurnOutput {
+  #finishPass(isDeletion: boolean, nowMs: number): PassOutput {
     const overlay = this.#overlay
     this.#spaces.save()
     this.#unserved.update(this.#interests, this.#spaces.byApp)
@@ -276,7 +276,7 @@ export class Executor {
     if (overlay.mark > 0 || logged.length > 0 || this.#isTimeLogged) {
       const effects = overlay.takeEffects()
       entry = encodeRedisEntry({
-        type: 'turn',
+        type: 'pass',
         epoch: this.#start.epoch,
         sequence: overlay.sequence,
         nowMs: this.#clock.nowMs,
@@ -298,7 +298,7 @@ export class Executor {
   }
 
   /**
-   * Runs requests until the turn is over, and queues the rest. A request that blocks or is long
+   * Runs requests until the pass is over, and queues the rest. A request that blocks or is long
    * must begin a batch, so the client's node sends the requests from there on again.
    */
   #runBatch(stream: number, batch: Batch, hasLeft: boolean): void {

@@ -35,7 +35,7 @@ export interface Batch {
   readonly requests: readonly Request[]
   /** Given if the session may have several batches under way. */
   readonly link?: Link | undefined
-  /** Never sent. The executor sets it for the rest of a batch that a turn has cut. */
+  /** Never sent. The executor sets it for the rest of a batch that a pass has cut. */
   readonly earlier?: { readonly requests: number; readonly replyBytes: number }
 }
 

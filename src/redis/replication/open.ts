@@ -18,7 +18,7 @@ import { type Apps, keyIn, spaceKey, usedBytesIn } from './rows/spaces.ts'
 import type { Sessions, SessionsDeps } from './sessions.ts'
 import { startRedisThread, type ThreadOptions } from './thread-client.ts'
 import { buffersOf } from './thread-messages.ts'
-import type { EpochStart } from './turns.ts'
+import type { EpochStart } from './passes.ts'
 
 export interface RedisKeysDeps
   extends Pick<SessionsDeps, 'whenRoom' | 'onFault'>,
@@ -57,7 +57,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     scheduler: systemClock,
     wallMs: systemClock.nowMs,
     limits: { appBytes, valueBytes, scriptSteps, scriptMemoryBytes },
-    turnBytes: 512 * 1024,
+    passBytes: 512 * 1024,
     trialWork,
     apps,
     clusterVersion: () => store.state.clusterVersion(),

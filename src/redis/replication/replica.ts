@@ -24,7 +24,7 @@ export class RedisReplica {
     member.readStamp = () => this.leader.nowMs
     this.#unsubscribe = db.subscribe(entry => {
       if (entry.type === 'reset') this.leader.endEpoch()
-      if (entry.type !== 'turn' || !this.leader.isRunning) return
+      if (entry.type !== 'pass' || !this.leader.isRunning) return
       const own = this.sessions.stream
       // Other nodes answer their clients only once they know of the commit.
       if (entry.parcels.some(([stream]) => stream !== own)) {

@@ -298,7 +298,7 @@ export class Sessions {
   }
 
   readonly #handleEntry: RedisListener = entry => {
-    if (entry.type === 'turn') {
+    if (entry.type === 'pass') {
       for (const [stream, answers] of entry.parcels) {
         if (stream === this.#stream) this.#receive(answers)
       }

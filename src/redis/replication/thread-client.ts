@@ -6,7 +6,7 @@ import type { OnFault } from '../types.ts'
 import type { LongResult } from './long/run.ts'
 import { type FromThread, failedCount, type ToThread } from './thread-messages.ts'
 import { executorThreadUrl } from './thread-source.ts'
-import type { EpochStart, TurnOutput } from './turns.ts'
+import type { EpochStart, PassOutput } from './passes.ts'
 
 export interface ThreadOptions {
   readonly path: string
@@ -28,11 +28,11 @@ export interface RedisThread {
   stop(): BatchName
 }
 
-/** How long a thread has to finish its turn and close the file. */
+/** How long a thread has to finish its pass and close the file. */
 const stopMs = 1000
 
 /** Throws if the process has too few file descriptors for a thread. */
-export function startRedisThread<Output extends TurnOutput | LongResult>(
+export function startRedisThread<Output extends PassOutput | LongResult>(
   options: ThreadOptions,
   epoch: EpochStart | undefined,
   events: { output(output: Output): void; died(reason: string): void },

@@ -1,7 +1,7 @@
 /** What the event loop and the threads of thread.ts exchange. */
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { LongInput, LongResult } from './long/run.ts'
-import type { EpochStart, InlineChanges, TurnInput, TurnOutput } from './turns.ts'
+import type { EpochStart, InlineChanges, PassInput, PassOutput } from './passes.ts'
 
 export interface ThreadStart {
   /** The LMDB file. */
@@ -23,10 +23,10 @@ export interface ThreadStart {
 export const noCount = -1
 export const failedCount = -2
 
-export type ToThread = ThreadStart | TurnInput | InlineChanges | LongInput | 'stop'
+export type ToThread = ThreadStart | PassInput | InlineChanges | LongInput | 'stop'
 
 export type FromThread =
-  | TurnOutput
+  | PassOutput
   | LongResult
   | { readonly stack: string; readonly operation: string; readonly appId: string | undefined }
   | { readonly subscribersOf: readonly [appId: string, channel: Bytes, isSharded: boolean] }

@@ -1,4 +1,4 @@
-/** A thread in which the leader executes Redis commands: an epoch's turns, or long requests. */
+/** A thread in which the leader executes Redis commands: an epoch's passes, or long requests. */
 import { FileTrust } from '../../store/disk/verified-reads.ts'
 import { LmdbRedis } from '../../store/redis/lmdb.ts'
 import { Abort } from '../data/failure.ts'
@@ -72,7 +72,7 @@ self.onmessage = ({ data }: MessageEvent<ToThread>) => {
   else if ('batches' in data) executor?.adopt(data)
   else if ('messages' in data) {
     if (executor === undefined) return
-    post(executor.turn(data))
+    post(executor.pass(data))
     collectAfterBurst(executor.changedRowCount, data.messages === '')
   } else if (ports !== undefined) {
     const result = runLong(data, { ...ports, checkpoint }, engines)

@@ -1,5 +1,5 @@
 /**
- * Blocked clients get what was pushed before any other command sees it. A turn may end before all
+ * Blocked clients get what was pushed before any other command sees it. A pass may end before all
  * of them are served, and its entry then marks the app, so that its reads go to the leader.
  */
 import { isDamageError } from '../../store/damage/damage.ts'
@@ -31,7 +31,7 @@ export class UnservedWaiters {
     }
   }
 
-  /** Called at the end of a turn, after the spaces were saved. */
+  /** Called at the end of a pass, after the spaces were saved. */
   update(interests: Interests, spaces: ReadonlyMap<string, Space>): void {
     for (const [key, appId] of this.#marks) {
       if (interests.hasReady(appId)) continue

@@ -17,7 +17,7 @@ export interface MemberRollout {
   readonly reports: readonly StandbyReport[]
   /** Rejects with `FndError`. */
   propose(decision: RolloutDecision): Promise<unknown>
-  /** Keeps the wait for its turn from counting against the rollout's time limit. */
+  /** Keeps the wait for the other members from counting against the rollout's time limit. */
   restartClock(): void
 }
 

@@ -271,7 +271,7 @@ export class RedisDb {
     if (entry.type === 'begin') {
       this.#writeBack.at = { ...at, epoch: index, leader: entry.leader, sequence: 0, hash }
     } else {
-      // It was computed from rows that another epoch or a missing turn has made obsolete.
+      // It was computed from rows that another epoch or a missing pass has made obsolete.
       if (entry.epoch !== at.epoch || entry.sequence !== at.sequence + 1) return false
       for (const [key, value] of changes) this.#change(key, value)
       this.#entryBytes += bytes.length
@@ -361,7 +361,7 @@ function decodeOrReject(index: number, bytes: Uint8Array): DecodedEntry | typeof
   const apply = (): DecodedEntry => {
     const entry = decodeRedisEntry(bytes)
     const changes: [Bytes, Bytes | undefined][] = []
-    if (entry.type === 'turn') forEachEffect(entry.effects, (...change) => changes.push(change))
+    if (entry.type === 'pass') forEachEffect(entry.effects, (...change) => changes.push(change))
     return { entry, changes }
   }
   try {

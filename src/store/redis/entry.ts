@@ -22,9 +22,9 @@ export interface BatchName {
   readonly batch: number
 }
 
-/** The results of one turn of the executor. It is void unless it follows the previous turn. */
-export interface TurnEntry {
-  readonly type: 'turn'
+/** The results of one pass of the executor. It is void unless it follows the previous pass. */
+export interface PassEntry {
+  readonly type: 'pass'
   readonly epoch: number
   /** Counts the epoch's entries, from 1. */
   readonly sequence: number
@@ -39,11 +39,11 @@ export interface TurnEntry {
 /** The encoded answers for one node's stream of batches. */
 export type Parcel = readonly [stream: number, answers: Bytes]
 
-export type RedisEntry = BeginEntry | TurnEntry
+export type RedisEntry = BeginEntry | PassEntry
 
 export const noBatch: BatchName = { stream: 0, batch: 0 }
 
-const kinds = { begin: 192, turn: 193, deletion: 194 } as const
+const kinds = { begin: 192, pass: 193, deletion: 194 } as const
 
 export function isRedisEntry(bytes: Uint8Array): boolean {
   return (bytes[0] ?? 0) >= kinds.begin
@@ -55,7 +55,7 @@ export function isRedisBegin(bytes: Uint8Array): boolean {
 
 /** Also true for `begin`, without which nothing could be read or deleted. */
 export function isRedisDeletion(bytes: Uint8Array): boolean {
-  return bytes[0] !== kinds.turn
+  return bytes[0] !== kinds.pass
 }
 
 /** An undefined value deletes the row. */
@@ -78,7 +78,7 @@ export function encodeRedisEntry(entry: RedisEntry): Bytes {
     return kind + uint(leader) + uint(failed.stream) + uint(failed.batch)
   }
   return (
-    String.fromCharCode(entry.isDeletion ? kinds.deletion : kinds.turn) +
+    String.fromCharCode(entry.isDeletion ? kinds.deletion : kinds.pass) +
     uint(entry.epoch) +
     uint(entry.sequence) +
     uint(entry.nowMs) +
@@ -95,14 +95,14 @@ export function decodeRedisEntry(bytes: Uint8Array): RedisEntry {
     const leader = reader.uint()
     return { type: 'begin', leader, failed: { stream: reader.uint(), batch: reader.uint() } }
   }
-  if (kind !== kinds.turn && kind !== kinds.deletion) {
+  if (kind !== kinds.pass && kind !== kinds.deletion) {
     throw new StartError(
       `The log holds a Redis entry of kind ${kind}, which this fnd does not know. The ` +
         'data directory was used by a newer fnd: start that version or a later one.',
     )
   }
   return {
-    type: 'turn',
+    type: 'pass',
     isDeletion: kind === kinds.deletion,
     epoch: reader.uint(),
     sequence: reader.uint(),

@@ -7,7 +7,7 @@ export interface RedisPosition {
   /** The index of the last `begin` entry, and its leader; 0 before the first. */
   readonly epoch: number
   readonly leader: number
-  /** The number and time of the epoch's last turn. */
+  /** The number and time of the epoch's last pass. */
   readonly sequence: number
   readonly nowMs: number
   /** Running hash over every Redis entry that was not void. */

@@ -59,7 +59,7 @@ export class Snapshots {
   readonly #freeBytesMin: number
   readonly #thread: DiskThread
   /** One at a time: each writes as much as the whole state. */
-  readonly #turns = new Serial()
+  readonly #lock = new Serial()
 
   constructor(options: SnapshotsOptions) {
     const { database, settle, dir, freeBytesMin = 0, thread = new DiskThread() } = options
@@ -78,7 +78,7 @@ export class Snapshots {
    * `FndError` `data-damaged`, `disk-full` or `snapshot-failed`.
    */
   take(): Promise<TakenSnapshot> {
-    return this.#turns.run(() => this.#take())
+    return this.#lock.run(() => this.#take())
   }
 
   async #take(): Promise<TakenSnapshot> {

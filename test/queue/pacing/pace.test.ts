@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { nextLimit, turnAt, unlimited } from '../../../src/queue/pacing/pace.ts'
+import { nextLimit, burstAt, unlimited } from '../../../src/queue/pacing/pace.ts'
 import { Pressure, pressureFrom } from '../../../src/queue/pacing/pressure.ts'
 import { until } from '../../until.ts'
 
@@ -12,11 +12,11 @@ function settle(pressureAt: (limit: number) => number | undefined, from = unlimi
 
 test('without synchronous calls there is no limit and no pause', () => {
   expect(nextLimit(200, undefined)).toBe(unlimited)
-  expect(turnAt(unlimited).pauseMs).toBe(0)
+  expect(burstAt(unlimited).pauseMs).toBe(0)
 })
 
 test('callers who are not delayed do not slow the queue', () => {
-  expect(turnAt(settle(() => 0, 200))).toEqual(turnAt(unlimited))
+  expect(burstAt(settle(() => 0, 200))).toEqual(burstAt(unlimited))
 })
 
 test('the limit settles where the pressure is acceptable, from above and from below', () => {
@@ -27,7 +27,7 @@ test('the limit settles where the pressure is acceptable, from above and from be
 
 test('a short delay slows the queue only beside many callers, and a long one beside any', () => {
   const isSlowed = (perSecond: number, lateMs: number) =>
-    turnAt(settle(() => pressureFrom(perSecond, lateMs))).pauseMs > 0
+    burstAt(settle(() => pressureFrom(perSecond, lateMs))).pauseMs > 0
   expect([isSlowed(1, 2), isSlowed(100, 2), isSlowed(1000, 0.5), isSlowed(1, 10)]).toEqual([
     false,
     true,
@@ -37,11 +37,11 @@ test('a short delay slows the queue only beside many callers, and a long one bes
 })
 
 test('under any pressure the queue still advances', () => {
-  expect(turnAt(settle(() => Number.POSITIVE_INFINITY))).toEqual({ pauseMs: 20, grantsMax: 4 })
+  expect(burstAt(settle(() => Number.POSITIVE_INFINITY))).toEqual({ pauseMs: 20, grantsMax: 4 })
 })
 
-test.each([200, 1000, 5000, 49_000])('the turns at a limit of %d add up to it', limit => {
-  const { pauseMs, grantsMax } = turnAt(limit)
+test.each([200, 1000, 5000, 49_000])('the bursts at a limit of %d add up to it', limit => {
+  const { pauseMs, grantsMax } = burstAt(limit)
   expect((grantsMax * 1000) / pauseMs / limit).toBeCloseTo(1, 1)
 })
 

@@ -49,25 +49,25 @@ test('a transaction does not run without its watch after its client has left', (
 })
 
 test('no batch runs behind one whose long request a flush has started again', () => {
-  const { follow, turn, finish, run } = openChain(allWritesLong)
+  const { follow, pass, finish, run } = openChain(allWritesLong)
   run('a', 'SET old 1')
   follow(['DEL old', 'GET k'])
-  turn()
-  turn({ apps: new Map([['a', '2']]) })
+  pass()
+  pass({ apps: new Map([['a', '2']]) })
   finish()
   follow(['INCR k'])
   finish()
   expect(run('a', 'EXISTS k')).toEqual([':0\r\n'])
 })
 
-/** Takes a second of the test's clock, and so ends the turn. */
+/** Takes a second of the test's clock, and so ends the pass. */
 const slow = 'PUBLISH slow m'
 
 test('a cut batch goes on without being sent again, and so do those behind it', () => {
-  const { follow, send, turn, finish, replies } = openChain()
+  const { follow, send, pass, finish, replies } = openChain()
   const cut = follow(['INCR k', slow, 'INCR k', slow, 'INCR k'])
   const next = follow(['INCR k'])
-  turn()
+  pass()
   expect(replies.get(cut)).toHaveLength(2)
   const other = send('a', ['GET k'])
   finish()

@@ -19,7 +19,7 @@ function openEpoch(clusterVersion = pauseVersion) {
     timers.add(timer)
     return () => void timers.delete(timer)
   }
-  const started = { turns: 0, mayHideRanges: undefined as boolean | undefined }
+  const started = { passes: 0, mayHideRanges: undefined as boolean | undefined }
   let nowMs = 0
   let thread: ThreadEvents | undefined
   const deps: EpochDeps = {
@@ -31,7 +31,7 @@ function openEpoch(clusterVersion = pauseVersion) {
     scheduler: { monotonicMs: () => nowMs, soon: run => run(), after },
     wallMs: () => 0,
     limits,
-    turnBytes: 1024,
+    passBytes: 1024,
     trialWork,
     apps: () => new Map(),
     spareBytes: () => 0,
@@ -41,7 +41,7 @@ function openEpoch(clusterVersion = pauseVersion) {
       thread = events
       return {
         post: ({ mayHideRanges }) => {
-          started.turns++
+          started.passes++
           started.mayHideRanges = mayHideRanges
         },
         adopt: () => {},
@@ -55,7 +55,7 @@ function openEpoch(clusterVersion = pauseVersion) {
     { epoch: 1, stream: 1, isFence: false },
     { send: answer => void sent.push(answer), close: () => {} },
   )
-  const endTurn = (sequence: number, entry: string, answer: string, nowMs = 0) =>
+  const endPass = (sequence: number, entry: string, answer: string, nowMs = 0) =>
     thread?.output({
       entry,
       sequence,
@@ -74,13 +74,13 @@ function openEpoch(clusterVersion = pauseVersion) {
     nowMs += 100
     for (const timer of [...timers]) if (timer.delayMs < 100 && timers.delete(timer)) timer.run()
   }
-  return { epoch, sent, started, endTurn, confirm, commit, waitBriefly }
+  return { epoch, sent, started, endPass, confirm, commit, waitBriefly }
 }
 
 test('a read is answered only after a confirmation that began after it', () => {
-  const { sent, endTurn, confirm } = openEpoch()
-  endTurn(0, '', 'first')
-  endTurn(0, '', 'second')
+  const { sent, endPass, confirm } = openEpoch()
+  endPass(0, '', 'first')
+  endPass(0, '', 'second')
   expect(sent).toEqual([])
   confirm(true)
   confirm(false)
@@ -88,37 +88,37 @@ test('a read is answered only after a confirmation that began after it', () => {
 })
 
 test('a read is answered only once the rows that it saw are committed', () => {
-  const { sent, endTurn, confirm, commit } = openEpoch()
-  endTurn(1, 'write', 'beside the write')
-  endTurn(1, '', 'after the write')
+  const { sent, endPass, confirm, commit } = openEpoch()
+  endPass(1, 'write', 'beside the write')
+  endPass(1, '', 'after the write')
   confirm(true)
   expect(sent).toEqual([])
   commit()
   expect(sent.toSorted()).toEqual(['after the write', 'beside the write'])
 })
 
-test('turns go on during slow commits, until those hold as much as one full turn', () => {
-  const { started, endTurn, commit, waitBriefly } = openEpoch()
+test('passes go on during slow commits, until those hold as much as one full pass', () => {
+  const { started, endPass, commit, waitBriefly } = openEpoch()
   for (const sequence of [1, 2, 3]) {
-    endTurn(sequence, 'x'.repeat(400), '')
+    endPass(sequence, 'x'.repeat(400), '')
     waitBriefly()
   }
-  expect(started.turns).toBe(2)
+  expect(started.passes).toBe(2)
   commit()
-  expect(started.turns).toBe(3)
+  expect(started.passes).toBe(3)
 })
 
-test('reads get no earlier time than a turn saw, although the wall clock has gone back', () => {
-  const { epoch, endTurn } = openEpoch()
-  endTurn(0, '', 'time', 5000)
+test('reads get no earlier time than a pass saw, although the wall clock has gone back', () => {
+  const { epoch, endPass } = openEpoch()
+  endPass(0, '', 'time', 5000)
   expect(epoch.nowMs).toBe(5000)
 })
 
 test('the executor hides ranges only once every member understands them', () => {
   const versions = [hiddenRangesVersion - 1, hiddenRangesVersion]
   const told = versions.map(version => {
-    const { started, endTurn, waitBriefly } = openEpoch(version)
-    endTurn(0, '', '')
+    const { started, endPass, waitBriefly } = openEpoch(version)
+    endPass(0, '', '')
     waitBriefly()
     return started.mayHideRanges
   })

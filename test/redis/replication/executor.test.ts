@@ -8,23 +8,23 @@ import { mib, openExecutor } from './executor.ts'
 const slow = 'PUBLISH slow m'
 
 test('slow commands, on many connections or in a pipeline, do not add up for another app', () => {
-  const { clock, replies, send, turn } = openExecutor()
+  const { clock, replies, send, pass } = openExecutor()
   for (let count = 0; count < 10; count++) send('a', Array(10).fill(slow))
   for (let round = 0; round < 5; round++) {
-    turn()
+    pass()
     const sentMs = clock.ms
     const get = send('b', ['GET k'])
-    turn()
+    pass()
     expect([replies.get(get), clock.ms]).toEqual([['$-1\r\n'], sentMs])
   }
   expect(clock.ms).toBe(5000)
 })
 
 test('an app that was idle has saved up no time', () => {
-  const { replies, send, turn, run } = openExecutor()
+  const { replies, send, pass, run } = openExecutor()
   for (let count = 0; count < 10; count++) run('a', slow)
   const ids = ['b', 'b', 'b', 'b', 'a', 'a'].map(appId => send(appId, [slow]))
-  for (let count = 0; count < 4; count++) turn()
+  for (let count = 0; count < 4; count++) pass()
   expect(ids.slice(4).some(id => replies.has(id))).toBe(true)
 })
 
@@ -89,12 +89,12 @@ test('a bug in any read of a script leaves none of its effects, and no other com
 })
 
 test('an expiry that keeps failing is tried less and less often', () => {
-  const { stored, clock, faults, turn } = openExecutor()
-  turn()
+  const { stored, clock, faults, pass } = openExecutor()
+  pass()
   stored.keys = () => {
     throw new TypeError('injected')
   }
-  for (; clock.ms < 60_000; clock.ms += 250) turn()
+  for (; clock.ms < 60_000; clock.ms += 250) pass()
   expect(faults).toContainEqual(['Redis expiry', 'a'])
   expect(faults.length).toBeLessThan(20)
 })

@@ -12,7 +12,7 @@ import {
   pauseId,
   readAnswer,
 } from '../../../src/redis/replication/messages.ts'
-import type { EpochStart, TurnInput } from '../../../src/redis/replication/turns.ts'
+import type { EpochStart, PassInput } from '../../../src/redis/replication/passes.ts'
 import { field, Reader, toBuffer, uint } from '../../../src/store/redis/codec.ts'
 import { decodeRedisEntry, forEachEffect } from '../../../src/store/redis/entry.ts'
 import { RedisMedium } from '../../sim/redis-medium.ts'
@@ -59,7 +59,7 @@ export function openExecutor(options: ExecutorOptions = {}) {
     },
   }
   const executor = new Executor(
-    { epoch: 1, nowMs: 0, effects: '', limits, turnBytes: 512 * 1024, trialWork, ...start },
+    { epoch: 1, nowMs: 0, effects: '', limits, passBytes: 512 * 1024, trialWork, ...start },
     ports,
   )
   let apps: Map<string, string> | undefined = new Map(Object.entries({ a: '1', b: '1' }))
@@ -106,12 +106,12 @@ export function openExecutor(options: ExecutorOptions = {}) {
     }
   }
   /** Returns whether more work is waiting. */
-  const turn = (given: Partial<TurnInput> = {}) => {
+  const pass = (given: Partial<PassInput> = {}) => {
     const longResults =
       given.longResults ??
       longInputs.splice(0).map(input => runLong(input, { ...ports, checkpoint }, engines))
     const flags = { isUpgraded, isPartial: false, spareBytes: 2 ** 30, isWriteBehind: false }
-    const output = executor.turn({
+    const output = executor.pass({
       messages,
       apps,
       longResults,
@@ -126,7 +126,7 @@ export function openExecutor(options: ExecutorOptions = {}) {
     apps = undefined
     longInputs.push(...(output.longInputs ?? []))
     const entry = output.entry === '' ? undefined : decodeRedisEntry(toBuffer(output.entry))
-    if (entry?.type === 'turn') {
+    if (entry?.type === 'pass') {
       const changes = new Map<string, string | undefined>()
       forEachEffect(entry.effects, (key, value) => changes.set(key, value))
       stored.pending = changes
@@ -137,7 +137,7 @@ export function openExecutor(options: ExecutorOptions = {}) {
     return output.wakeInMs === 0 || longInputs.length > 0
   }
   const finish = () => {
-    while (turn());
+    while (pass());
   }
   const run = (appId: string, ...lines: Line[]) => {
     const id = send(appId, lines)
@@ -154,7 +154,7 @@ export function openExecutor(options: ExecutorOptions = {}) {
     longInputs,
     post,
     send,
-    turn,
+    pass,
     finish,
     run,
   }

@@ -151,8 +151,8 @@ test('an entry is void unless it continues the current epoch', async () => {
     [current, 1, 'v'],
   ] as const) {
     const effects = encodeEffect('k', 'v')
-    const turn = { epoch, sequence, effects, nowMs: 1, isDeletion: false, parcels: [] }
-    const { result } = await propose({ type: 'turn', ...turn })
+    const pass = { epoch, sequence, effects, nowMs: 1, isDeletion: false, parcels: [] }
+    const { result } = await propose({ type: 'pass', ...pass })
     expect([result, store.redis.db.get('k')]).toEqual([value !== undefined, value])
   }
 })

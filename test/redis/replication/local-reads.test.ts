@@ -120,8 +120,8 @@ test('a node that is behind sends its reads to the leader until it has caught up
   expect(reads).toHaveLength(2)
 })
 
-test('no local read passes the waiters that a turn has left unserved', () => {
-  const { stored, send, turn, finish } = openExecutor({ turnBytes: 1000 })
+test('no local read overtakes the waiters that a pass has left unserved', () => {
+  const { stored, send, pass, finish } = openExecutor({ passBytes: 1000 })
   const position = { nowMs: 0 }
   const db = { position, get: (key: string) => stored.get(key) } as unknown as RedisDb
   const lengthNow = () =>
@@ -129,7 +129,7 @@ test('no local read passes the waiters that a turn has left unserved', () => {
   for (let count = 0; count < 3; count++) send('a', ['BLPOP jobs 0'])
   finish()
   send('a', [`RPUSH jobs${` ${'x'.repeat(1000)}`.repeat(3)}`])
-  turn()
+  pass()
   expect(lengthNow()).toEqual([])
   finish()
   expect(lengthNow()).toEqual([':0\r\n'])

@@ -5,7 +5,7 @@ import { newCheckpoint } from '../../../src/redis/replication/long/checkpoint.ts
 import { RedisMedium } from '../../sim/redis-medium.ts'
 import { type ExecutorOptions, limits, mib, openExecutor } from './executor.ts'
 
-const small = { turnBytes: 256, trialWork: { ...trialWork, steps: 20, writtenRows: 10 } }
+const small = { passBytes: 256, trialWork: { ...trialWork, steps: 20, writtenRows: 10 } }
 const members = Array.from({ length: 40 }, (_, at) => `${at} m${at}`).join(' ')
 const pop = 'ZPOPMIN z 30'
 const setPage = `SET page ${'x'.repeat(mib)}`
@@ -19,17 +19,17 @@ function openFilled(options: ExecutorOptions = small) {
 
 type Node = ReturnType<typeof openFilled>
 
-/** Calls `check` on a new executor for each number of turns that `pop` can have had. */
-function afterEachTurn(check: (node: Node, id: number) => void): void {
-  let turns = 0
-  for (let hasMore = true; hasMore; turns++) {
+/** Calls `check` on a new executor for each number of passes that `pop` can have had. */
+function afterEachPass(check: (node: Node, id: number) => void): void {
+  let passes = 0
+  for (let hasMore = true; hasMore; passes++) {
     const node = openFilled()
     const id = node.send('a', [pop], 2)
-    for (let count = 0; count <= turns; count++) hasMore = node.turn()
+    for (let count = 0; count <= passes; count++) hasMore = node.pass()
     check(node, id)
     expect(node.faults).toEqual([])
   }
-  expect(turns).toBeGreaterThan(10)
+  expect(passes).toBeGreaterThan(10)
 }
 
 function rowsAfter(...lines: string[]) {
@@ -78,7 +78,7 @@ test('with the real limits, one command trims more members than an entry holds',
 
 test('the next leader has all of the change if it was answered, and otherwise none', () => {
   const [before, after] = [rowsAfter(), rowsAfter(pop)]
-  afterEachTurn(({ stored, replies }, id) => {
+  afterEachPass(({ stored, replies }, id) => {
     const count = openExecutor({ ...small, stored }).run('a', 'ZCOUNT z 0 99')
     expect([count, stored.rows]).toEqual(
       replies.has(id) ? [[':10\r\n'], after] : [[':40\r\n'], before],
@@ -88,13 +88,13 @@ test('the next leader has all of the change if it was answered, and otherwise no
 
 test('nothing commits after its stream has ended, but after its client has left', () => {
   const [before, after] = [rowsAfter(), rowsAfter(pop)]
-  afterEachTurn(({ stored, replies, post, finish }, id) => {
+  afterEachPass(({ stored, replies, post, finish }, id) => {
     const expected = replies.has(id) ? after : before
     post({ type: 'fence' }, 2)
     finish()
     expect(stored.rows).toEqual(expected)
   })
-  afterEachTurn(({ stored, post, finish }, session) => {
+  afterEachPass(({ stored, post, finish }, session) => {
     post({ type: 'leave', session }, 2)
     finish()
     expect(stored.rows).toEqual(after)
@@ -102,18 +102,18 @@ test('nothing commits after its stream has ended, but after its client has left'
 })
 
 test('a flush of the app answers the request, and leaves no rows', () => {
-  afterEachTurn(({ stored, clock, replies, turn, finish }, id) => {
+  afterEachPass(({ stored, clock, replies, pass, finish }, id) => {
     const expected = replies.get(id) ?? ['*0\r\n']
-    turn({ apps: new Map(Object.entries({ a: '2', b: '1' })) })
+    pass({ apps: new Map(Object.entries({ a: '2', b: '1' })) })
     for (; clock.ms < 1000; clock.ms += 250) finish()
     expect([replies.get(id), stored.rows.size]).toEqual([expected, 0])
   })
 })
 
 test('the app waits for the whole change, and other apps do not', () => {
-  afterEachTurn(({ replies, send, turn, finish }) => {
+  afterEachPass(({ replies, send, pass, finish }) => {
     const [other, own] = [send('b', ['INCR n']), send('a', ['ZCOUNT z 0 99'])]
-    turn({ longResults: [], isWriteBehind: true })
+    pass({ longResults: [], isWriteBehind: true })
     expect(replies.get(other)).toEqual([':1\r\n'])
     finish()
     expect(replies.get(own)).toEqual([':10\r\n'])
@@ -121,19 +121,19 @@ test('the app waits for the whole change, and other apps do not', () => {
 })
 
 test('keys expire between long requests that follow each other', () => {
-  const { stored, clock, send, turn, finish, run } = openFilled()
+  const { stored, clock, send, pass, finish, run } = openFilled()
   run('a', 'SET brief v PX 10')
   for (let count = 0; count < 2; count++) send('a', ['ZRANGE z 0 -1'])
-  turn()
+  pass()
   clock.ms += 1000
   finish()
   expect(stored.rows).toEqual(rowsAfter())
 })
 
 test('two long requests run at once', () => {
-  const { replies, longInputs, send, turn, finish } = openExecutor(small)
+  const { replies, longInputs, send, pass, finish } = openExecutor(small)
   const ids = ['a', 'b', 'c'].map(appId => send(appId, [`ZADD z ${members}`]))
-  turn({ apps: new Map(Object.entries({ a: '1', b: '1', c: '1' })) })
+  pass({ apps: new Map(Object.entries({ a: '1', b: '1', c: '1' })) })
   expect(longInputs).toHaveLength(2)
   finish()
   expect(ids.map(id => replies.get(id))).toEqual(ids.map(() => [':40\r\n']))
@@ -157,8 +157,8 @@ test('it trips watches and wakes waiters, and may itself watch or wait', () => {
 })
 
 test('a committed slice that cannot be read stops only its app', () => {
-  const { stored, replies, send, turn } = openFilled()
-  for (const id = send('a', [pop]); !replies.has(id); ) turn()
+  const { stored, replies, send, pass } = openFilled()
+  for (const id = send('a', [pop]); !replies.has(id); ) pass()
   stored.get = key => {
     if (key.startsWith('\x01w\0')) throw new TypeError('injected')
     return stored.rows.get(key)
@@ -182,12 +182,12 @@ test.each([
   ['when the disk fills', {}, -1, /^-OOM .*disk is full/],
   ['without room to apply it', {}, 10 * mib, /^-OOM .*disk is full/],
 ])('a large write is refused %s', (_, options, spareBytes, error) => {
-  const { stored, replies, send, turn, run } = openExecutor(options)
+  const { stored, replies, send, pass, run } = openExecutor(options)
   run('a', setPage)
   const keys = [...stored.rows.keys()]
   const id = send('a', [copyPages])
-  turn()
-  while (turn({ spareBytes }));
+  pass()
+  while (pass({ spareBytes }));
   expect([replies.get(id), [...stored.rows.keys()]]).toEqual([[expect.stringMatching(error)], keys])
 })
 
@@ -214,11 +214,11 @@ test('on a full disk a large committed change waits, and a small one completes',
   const first = openExecutor()
   first.run('a', setPage)
   first.run('b', `ZADD z ${members}`)
-  for (const id = first.send('a', [copyPages]); !first.replies.has(id); ) first.turn()
-  const { replies, send, turn, run } = openExecutor({ ...small, stored: first.stored })
+  for (const id = first.send('a', [copyPages]); !first.replies.has(id); ) first.pass()
+  const { replies, send, pass, run } = openExecutor({ ...small, stored: first.stored })
   send('b', [pop])
   const [own, other] = [send('a', ['DBSIZE']), send('b', ['ZCARD z'])]
-  while (turn({ spareBytes: -1 }));
+  while (pass({ spareBytes: -1 }));
   expect(replies.get(own)?.[0]).toContain('disk is full')
   expect([replies.get(other), run('a', 'DBSIZE')]).toEqual([[':10\r\n'], [':8\r\n']])
 })
@@ -234,44 +234,44 @@ test('long requests that follow each other do not fill the quota with discarded 
 })
 
 test('an app has one thread at most, also after a request was cancelled', () => {
-  const { replies, longInputs, post, send, turn, finish } = openFilled()
+  const { replies, longInputs, post, send, pass, finish } = openFilled()
   send('a', [pop], 2)
-  turn()
+  pass()
   post({ type: 'end' }, 2)
   const again = send('a', [pop])
-  turn({ longResults: [] })
+  pass({ longResults: [] })
   send('b', [`ZADD z ${members}`])
-  turn({ longResults: [] })
+  pass({ longResults: [] })
   expect(longInputs.map(({ appId }) => appId)).toEqual(['a', 'b'])
   finish()
   expect(replies.get(again)?.[0]).toContain('m29')
 })
 
 test('a committed slice that is missing stops its app until a flush', () => {
-  const { stored, replies, send, turn } = openFilled()
-  for (const id = send('a', [pop]); !replies.has(id); ) turn()
+  const { stored, replies, send, pass } = openFilled()
+  for (const id = send('a', [pop]); !replies.has(id); ) pass()
   const last = [...stored.keys('\x01w', '\x01x', false)].at(-1)
   stored.replace(new Map([...stored.rows].filter(([key]) => key !== last)))
   const next = openExecutor({ stored })
   expect(next.run('a', 'ZCARD z')?.[0]).toMatch(/^-ERR Stored data is damaged.*fnd redis flush/)
-  next.turn({ apps: new Map([['a', '2']]) })
+  next.pass({ apps: new Map([['a', '2']]) })
   expect(next.run('a', 'ZCARD z')).toEqual([':0\r\n'])
 })
 
 test('a waiter gets what was committed before its deadline', () => {
-  const { clock, replies, send, turn } = openFilled({ ...small, turnBytes: 1 })
+  const { clock, replies, send, pass } = openFilled({ ...small, passBytes: 1 })
   const waiter = send('a', ['BZPOPMIN copy 1'])
-  for (const id = send('a', ['COPY z copy']); !replies.has(id); ) turn()
-  while (turn()) clock.ms += 1000
+  for (const id = send('a', ['COPY z copy']); !replies.has(id); ) pass()
+  while (pass()) clock.ms += 1000
   expect(replies.get(waiter)?.[0]).toContain('m0')
 })
 
-test('a waiter times out although its key changes in every turn', () => {
-  const { clock, replies, send, turn } = openExecutor({ turnBytes: 1 })
+test('a waiter times out although its key changes in every pass', () => {
+  const { clock, replies, send, pass } = openExecutor({ passBytes: 1 })
   const waiter = send('a', ['BLPOP list 1'])
   for (; clock.ms < 4000; clock.ms += 1000) {
     send('a', [['RPUSH list job', 'LPOP list']])
-    turn()
+    pass()
   }
   expect(replies.get(waiter)).toEqual(['*-1\r\n'])
 })

@@ -48,11 +48,11 @@ test('a long transaction can fill the room that its own removal has made', () =>
 })
 
 test('hidden rows stay while the file is behind', () => {
-  const { turn, clock, stored } = openTrimmed({})
+  const { pass, clock, stored } = openTrimmed({})
   const { size } = stored.rows
-  for (; clock.ms < 1000; clock.ms += 250) turn({ isWriteBehind: true })
+  for (; clock.ms < 1000; clock.ms += 250) pass({ isWriteBehind: true })
   expect(stored.rows.size).toBe(size)
-  turn()
+  pass()
   expect(stored.rows.size).toBeLessThan(size)
 })
 
@@ -69,24 +69,24 @@ function openRefilled(appId: string) {
 test.each([
   ['a', 'b'],
   ['b', 'a'],
-])('while the sweep fills turns for app %s, app %s waits for at most one', (swept, other) => {
-  const { send, turn, clock, replies, stored } = openRefilled(swept)
+])('while the sweep fills passes for app %s, app %s waits for at most one', (swept, other) => {
+  const { send, pass, clock, replies, stored } = openRefilled(swept)
   while (hasHiddenRows(stored.rows)) {
     const id = send(other, ['SET k v'])
-    for (let turns = 0; turns < 2; turns++) {
+    for (let passes = 0; passes < 2; passes++) {
       clock.ms += 250
-      turn()
+      pass()
     }
     expect(replies.get(id)).toEqual(['+OK\r\n'])
   }
 })
 
 test('the sweep writes no values into the reserve of a full disk', () => {
-  const { turn, clock, stored, run } = openRefilled('a')
+  const { pass, clock, stored, run } = openRefilled('a')
   const before = new Map(stored.rows)
-  for (; clock.ms < 2000; clock.ms += 250) turn({ spareBytes: -1 })
+  for (; clock.ms < 2000; clock.ms += 250) pass({ spareBytes: -1 })
   const written = [...stored.rows].filter(([key, value]) => value !== before.get(key))
   expect(written.filter(([, value]) => value.length >= 10_000).length).toBe(0)
-  for (; hasHiddenRows(stored.rows); clock.ms += 250) turn()
+  for (; hasHiddenRows(stored.rows); clock.ms += 250) pass()
   expect(run('a', 'LLEN list')).toEqual([':701\r\n'])
 })

@@ -101,7 +101,7 @@ test('a bug costs at most one connection, is reported, and leaks nothing', async
       calls = counter.calls
     }
     {
-      // These run only when an epoch begins, which a failed turn causes.
+      // These run only when an epoch begins, which a failed pass causes.
       using _ = inject(Worker.prototype, 'postMessage', isOfEpoch ? 0 : -1)
       using fault = inject(owner.prototype, name, prng.below(calls))
       do expect(await useApp(node), where).toBeLessThanOrEqual(1)

@@ -30,8 +30,8 @@ async function putRedisRows(store: Store, rows: readonly [string, string | undef
   const begin = encodeRedisEntry({ type: 'begin', leader: 1, failed: noBatch })
   const { index: epoch } = await store.group.propose(toBuffer(begin))
   const effects = rows.map(([key, value]) => encodeEffect(key, value)).join('')
-  const turn = { epoch, sequence: 1, nowMs: 1, isDeletion: false, effects, parcels: [] }
-  await store.group.propose(toBuffer(encodeRedisEntry({ type: 'turn', ...turn })))
+  const pass = { epoch, sequence: 1, nowMs: 1, isDeletion: false, effects, parcels: [] }
+  await store.group.propose(toBuffer(encodeRedisEntry({ type: 'pass', ...pass })))
 }
 
 async function fill(dataDir: string): Promise<void> {

@@ -133,7 +133,7 @@ const requiredEvents: Readonly<Record<string, number>> = {
   'redis: epoch': 50,
   'redis: half written at a start': 3,
   'redis: batch continued': 50,
-  'redis: inline turns adopted': 50,
+  'redis: inline passes adopted': 50,
   'redis: history linearizable': 10,
   'redis: installed': 10,
   'redis: long request': 20,

@@ -133,7 +133,7 @@ export class IncomingRequests {
   #refuseUnstarted(): void {
     const error = new FndError('call-moved', { detail: `node ${this.from} did not confirm it` })
     const all = [...this.#requests.values()]
-    // The queued ones first, or each of them would hold a slot in its turn.
+    // The queued ones first, or each of them would hold a slot in turn.
     for (const request of all) request.onRecalled()
     for (const request of all.filter(isUnconfirmed)) request.fail(error, false)
   }

@@ -140,7 +140,7 @@ export class Output {
       const frame = this.#frames.shift()
       const stream = frame === undefined ? this.#ready.shift() : undefined
       if (frame !== undefined) this.#length += frame.copy(batch, this.#length)
-      else if (stream !== undefined) this.#takeTurn(stream)
+      else if (stream !== undefined) this.#sendShareOf(stream)
       else break
     }
     if (this.#length === 0) return false
@@ -152,7 +152,7 @@ export class Output {
   }
 
   /** Writes at most one head and one frame of data. */
-  #takeTurn(stream: Outgoing): void {
+  #sendShareOf(stream: Outgoing): void {
     const left = stream.data.length - stream.sentBytes
     const head = stream.heads.shift()
     if (head !== undefined) {

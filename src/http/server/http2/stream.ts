@@ -230,8 +230,8 @@ export class Stream implements Outgoing, InterimSender {
 
   #checkStall(): void {
     const { output, server } = this.#owner
-    const awaitsTurn = this.sendWindow > 0 && output.hasSentData
-    const isStalled = this.sentBytes < this.data.length && !awaitsTurn && !this.isHeld
+    const waitsForOthers = this.sendWindow > 0 && output.hasSentData
+    const isStalled = this.sentBytes < this.data.length && !waitsForOthers && !this.isHeld
     this.stalledMs = isStalled ? this.stalledMs + sweepMs : 0
     if (this.stalledMs > stallMsMaxOf(server)) this.reset('cancel')
   }

@@ -13,7 +13,7 @@ import { encodeAnswer, encodePart, encodeRequest, mayBlock } from '../messages.t
 import { errors, replyToFailure } from '../refusals.ts'
 import type { Overlay } from '../rows/overlay.ts'
 import type { Space, Spaces } from '../rows/spaces.ts'
-import type { TurnInput } from '../turns.ts'
+import type { PassInput } from '../passes.ts'
 import type { LongInput, LongOutput, LongResult } from './run.ts'
 import { StagedChange } from './staged.ts'
 
@@ -161,7 +161,7 @@ export class LongRequests {
     return waiting.slice(0, free).map(one => this.#start(one, limits))
   }
 
-  beginTurn({ longResults, isWriteBehind, spareBytes }: TurnInput): void {
+  beginPass({ longResults, isWriteBehind, spareBytes }: PassInput): void {
     this.#isWriteBehind = isWriteBehind
     this.#spareBytes = spareBytes
     if (longResults !== undefined) for (const result of longResults) this.#receive(result)
@@ -171,7 +171,7 @@ export class LongRequests {
     }
   }
 
-  /** Adds one sweep, slice or part of the answer, to the turn's entry. */
+  /** Adds one sweep, slice or part of the answer, to the pass's entry. */
   step(appId: string): void {
     const one = this.#uncommitted.get(appId)
     if (one === undefined) this.#applyNext(appId)

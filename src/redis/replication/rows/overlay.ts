@@ -20,8 +20,8 @@ interface Cell {
 const effectOverheadBytes = 8
 const recentMax = 256
 const recentBytesMax = 4096
-/** After a write, a turn visits this many cells more than the last one has added. */
-const visitsPerTurn = 4096
+/** After a write, a pass visits this many cells more than the last one has added. */
+const visitsPerPass = 4096
 
 export class Overlay implements Rows {
   readonly #stored: StoredRows
@@ -144,7 +144,7 @@ export class Overlay implements Rows {
       this.#unvisited = this.#cells.entries()
       this.#stored.refresh()
     }
-    const visits = visitsPerTurn + this.#addedRows
+    const visits = visitsPerPass + this.#addedRows
     this.#addedRows = 0
     if (this.#unvisited === undefined) return
     this.#recent.clear()

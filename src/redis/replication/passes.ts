@@ -14,8 +14,8 @@ export interface EpochStart {
   /** The committed changes that are not on disk yet. */
   readonly effects: Bytes
   readonly limits: ExecutionLimits
-  /** A turn ends once its effects and replies reach this size. */
-  readonly turnBytes: number
+  /** A pass ends once its effects and replies reach this size. */
+  readonly passBytes: number
   /** A request that needs more is a long request. */
   readonly trialWork: WorkLimits
 }
@@ -26,7 +26,7 @@ export interface StreamMessage {
   readonly operations: Bytes
 }
 
-/** What the turns of inline-turns.ts have done since the executor last heard of them. */
+/** What the passes of inline-passes.ts have done since the executor last heard of them. */
 export interface InlineChanges {
   /** The last of their entries, and its time. */
   sequence: number
@@ -48,7 +48,7 @@ interface InlineApp {
   readonly changedKeys: Bytes
 }
 
-export interface TurnInput {
+export interface PassInput {
   /** Pairs of a stream and a field with its operations. */
   readonly messages: Bytes
   /** More messages follow at once. No command runs, since another app's may be among them. */
@@ -59,7 +59,7 @@ export interface TurnInput {
   readonly isUpgraded: boolean
   /** Whether all nodes have `continueVersion`. */
   readonly mayContinue: boolean
-  /** Given in the first turn, and after a change. */
+  /** Given in the first pass, and after a change. */
   readonly apps: Apps | undefined
   /** The last entry of this epoch that is on disk; -1 if not even its start is. */
   readonly durableSequence: number
@@ -70,7 +70,7 @@ export interface TurnInput {
   readonly longResults: readonly LongResult[] | undefined
 }
 
-export interface TurnOutput {
+export interface PassOutput {
   /** Empty if nothing changed. */
   readonly entry: Bytes
   /** The last entry so far. */
@@ -79,9 +79,9 @@ export interface TurnOutput {
   readonly nowMs: number
   /** Answers that are not in the entry. They may depend on every entry up to `sequence`. */
   readonly parcels: readonly Parcel[]
-  /** When the next turn is due even without messages. */
+  /** When the next pass is due even without messages. */
   readonly wakeInMs: number
-  /** No batch or long request is left, so the event loop may run the next turn itself. */
+  /** No batch or long request is left, so the event loop may run the next pass itself. */
   readonly isIdle: boolean
   /** Each must run in another thread, and get one result. */
   readonly longInputs: readonly LongInput[] | undefined

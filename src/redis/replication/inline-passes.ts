@@ -1,8 +1,8 @@
 /**
- * Runs a turn of a few small writes on the event loop, because the way to the executor's thread and
+ * Runs a pass of a few small writes on the event loop, because the way to the executor's thread and
  * back costs several times as much as they do. That is possible while the executor is idle and all
- * its entries are applied, since its rows are then the applied ones. It adopts the results later,
- * and before it runs anything else.
+ * its entries are applied, since its rows are then the applied ones. The executor adopts the
+ * results later, and before it runs anything else.
  */
 import { isDamageError } from '../../store/damage/damage.ts'
 import { type Bytes, field, Reader, uint } from '../../store/redis/codec.ts'
@@ -16,7 +16,7 @@ import { type ContextPorts, RequestContext } from './context.ts'
 import { type Batch, type Counts, encodeAnswer, readOperation } from './messages.ts'
 import { replyTo } from './rows/applied-rows.ts'
 import { type Apps, type Space, savedSpace, spaceKey } from './rows/spaces.ts'
-import type { InlineChanges, StreamMessage } from './turns.ts'
+import type { InlineChanges, StreamMessage } from './passes.ts'
 
 /** None of them can give a blocked client an element, which it must get before any other. */
 const commands = new Set(
@@ -26,7 +26,7 @@ const commands = new Set(
 
 /** More requests repay the way to the thread, which runs them while the event loop goes on. */
 const requestsMax = 8
-/** These bound the time for which a turn holds the event loop. */
+/** These bound the time for which a pass holds the event loop. */
 const messageBytesMax = 4096
 const work: WorkLimits = { ...smallWork, steps: 64, readBytes: 32 * 1024 }
 /** Longer replies must count towards the pause of their stream, which the executor decides. */
@@ -41,8 +41,8 @@ export interface InlineDeps {
   readonly limits: ExecutionLimits
 }
 
-/** The changes of one turn, over the applied rows. */
-class TurnRows implements Rows {
+/** The changes of one pass, over the applied rows. */
+class PassRows implements Rows {
   readonly mark = 0
   /** A request that throws runs again in the executor, which also reports a bug. */
   readonly undo = leaveToExecutor
@@ -86,23 +86,23 @@ interface StreamBatch {
   readonly batch: Batch
 }
 
-interface TurnApp {
+interface PassApp {
   readonly appId: string
   readonly space: Space
   changedKeys: Bytes
 }
 
 /** It changes nothing outside itself, so that it can be dropped at any point. */
-class Turn {
-  readonly apps: TurnApp[] = []
+class Pass {
+  readonly apps: PassApp[] = []
   readonly parcels: [stream: number, answers: Bytes][] = []
   readonly #deps: InlineDeps
-  readonly #rows: TurnRows
+  readonly #rows: PassRows
   readonly #nowMs: number
 
   constructor(deps: InlineDeps, nowMs: number) {
     this.#deps = deps
-    this.#rows = new TurnRows(deps.db)
+    this.#rows = new PassRows(deps.db)
     this.#nowMs = nowMs
   }
 
@@ -136,7 +136,7 @@ class Turn {
     else this.parcels.push([stream, answer])
   }
 
-  #appOf(appId: string): TurnApp {
+  #appOf(appId: string): PassApp {
     for (const app of this.apps) if (app.appId === appId) return app
     const key = spaceKey(appId, this.#deps.apps().get(appId) ?? leaveToExecutor())
     // Only the executor gives a new space its number.
@@ -157,7 +157,7 @@ function runRequest(context: RequestContext, request: Request, protocol: Protoco
   return reply.length > replyBytesMax ? leaveToExecutor() : reply
 }
 
-export class InlineTurns {
+export class InlinePasses {
   readonly #deps: InlineDeps
   #changes: InlineChanges | undefined
 
@@ -180,8 +180,8 @@ export class InlineTurns {
   run(messages: readonly StreamMessage[], nowMs: number): Bytes | undefined {
     const input = readSmallWrites(messages)
     if (input === undefined) return undefined
-    const turn = new Turn(this.#deps, nowMs)
-    const effects = turn.run(input.batches)
+    const pass = new Pass(this.#deps, nowMs)
+    const effects = pass.run(input.batches)
     if (effects === '') return undefined
     const { epoch } = this.#deps.db.position
     const sequence = this.#deps.db.position.sequence + 1
@@ -190,18 +190,18 @@ export class InlineTurns {
     changes.sequence = sequence
     changes.nowMs = nowMs
     changes.effects += effects
-    for (const app of turn.apps) addApp(changes, app)
+    for (const app of pass.apps) addApp(changes, app)
     for (const counts of input.counts) changes.counts.push(counts)
     for (const { stream, batch } of input.batches) {
       changes.batches += uint(stream) + uint(batch.session) + uint(batch.id)
     }
-    const { parcels } = turn
+    const { parcels } = pass
     const isDeletion = false
-    return encodeRedisEntry({ type: 'turn', epoch, sequence, nowMs, isDeletion, effects, parcels })
+    return encodeRedisEntry({ type: 'pass', epoch, sequence, nowMs, isDeletion, effects, parcels })
   }
 }
 
-function addApp({ apps }: InlineChanges, { appId, space, changedKeys }: TurnApp): void {
+function addApp({ apps }: InlineChanges, { appId, space, changedKeys }: PassApp): void {
   const before = apps.get(appId)
   apps.set(appId, {
     bytes: space.bytes,

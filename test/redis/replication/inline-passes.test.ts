@@ -1,4 +1,4 @@
-/** Turns on the event loop must be indistinguishable from those of the executor. */
+/** Passes on the event loop must be indistinguishable from those of the executor. */
 import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { trialWork } from '../../../src/redis/data/work.ts'
@@ -15,7 +15,7 @@ import { limits } from './executor.ts'
 
 /** An epoch with its executor, whose rows never reach a disk. Long requests never end. */
 function openLeader({ allowsInline = true, appBytes = limits.appBytes } = {}) {
-  const world = { wallMs: 1000, spareBytes: 2 ** 30, executorTurns: 0 }
+  const world = { wallMs: 1000, spareBytes: 2 ** 30, executorPasses: 0 }
   const rows = new Map<string, string | undefined>()
   const apps = new Map(Object.entries({ a: '1', b: '1' }))
   const position = { index: 1, epoch: 1, leader: 1, sequence: 0, nowMs: 0, hash: 0n }
@@ -30,7 +30,7 @@ function openLeader({ allowsInline = true, appBytes = limits.appBytes } = {}) {
   }
   const apply: EpochDeps['member']['propose'] = (bytes, done) => {
     const entry = decodeRedisEntry(bytes)
-    if (entry.type !== 'turn') throw new Error('an epoch proposes only turns')
+    if (entry.type !== 'pass') throw new Error('an epoch proposes only passes')
     expect(entry.sequence).toBe(++position.sequence)
     forEachEffect(entry.effects, (key, value) => rows.set(key, value))
     for (const [, parcel] of entry.parcels) receive(parcel)
@@ -44,8 +44,8 @@ function openLeader({ allowsInline = true, appBytes = limits.appBytes } = {}) {
     return {
       adopt: changes => executor.adopt(structuredClone(changes)),
       post: input => {
-        world.executorTurns += 1
-        const output = executor.turn(input)
+        world.executorPasses += 1
+        const output = executor.pass(input)
         soon(() => events.output({ ...output, isIdle: allowsInline && output.isIdle }))
       },
       runLong: () => {},
@@ -69,7 +69,7 @@ function openLeader({ allowsInline = true, appBytes = limits.appBytes } = {}) {
     },
     scheduler: { monotonicMs: () => 0, soon, after: () => () => {} },
     limits: { ...limits, appBytes },
-    turnBytes: 512 * 1024,
+    passBytes: 512 * 1024,
     trialWork: { ...trialWork, writtenRows: 500 },
     apps: () => apps,
     spareBytes: () => world.spareBytes,
@@ -98,7 +98,7 @@ function openLeader({ allowsInline = true, appBytes = limits.appBytes } = {}) {
     return reply()
   }
   run('SET first 1')
-  world.executorTurns = 0
+  world.executorPasses = 0
   return { world, rows, apps, epoch, send, run }
 }
 
@@ -106,7 +106,7 @@ test('small writes do not reach the executor, which later sees them', () => {
   const { world, run } = openLeader()
   const replies = ['SET k v', 'INCR first', 'HSET h f v', 'PEXPIRE h 50'].map(line => run(line))
   expect(replies).toEqual(['+OK', ':2', ':1', ':1'])
-  expect(world.executorTurns).toBe(0)
+  expect(world.executorPasses).toBe(0)
   expect([run('DBSIZE'), run('PTTL h')]).toEqual([':3', ':50'])
 })
 
@@ -123,7 +123,7 @@ test('a batch that follows an inline one before its commit runs, and sees it', (
   const { world, send, run } = openLeader()
   send('INCR first')
   expect(run('INCR first')).toBe(':3')
-  expect(world.executorTurns).toBe(1)
+  expect(world.executorPasses).toBe(1)
 })
 
 test('they wait for a long request of their app', () => {
@@ -135,7 +135,7 @@ test('they wait for a long request of their app', () => {
 test('the executor deletes large values, since it must read them', () => {
   const { world, run } = openLeader()
   run(`SET large ${'x'.repeat(100_000)}`)
-  expect([run('DEL large'), world.executorTurns]).toEqual([':1', 2])
+  expect([run('DEL large'), world.executorPasses]).toEqual([':1', 2])
 })
 
 test('a blocked reader learns at once that its stream is gone', () => {
@@ -183,7 +183,7 @@ test('random commands give the replies, rows and counters that the executor alon
     passedMs: fc.nat(3),
   })
   const sizes = fc.constantFrom(5000, limits.appBytes)
-  let sparedTurns = 0
+  let sparedPasses = 0
   const property = fc.property(fc.array(step, { minLength: 60 }), sizes, (steps, appBytes) => {
     const [mixed, plain] = [true, false].map(allowsInline => {
       const { world, rows, run } = openLeader({ allowsInline, appBytes })
@@ -192,11 +192,11 @@ test('random commands give the replies, rows and counters that the executor alon
         const command = line.replace(' K', ` ${key}`)
         return run(isTransaction ? [command] : command, { session, appId: session ? 'a' : 'b' })
       })
-      sparedTurns += allowsInline ? -world.executorTurns : world.executorTurns
+      sparedPasses += allowsInline ? -world.executorPasses : world.executorPasses
       return { replies, rows }
     })
     expect(mixed).toEqual(plain)
   })
   fc.assert(property, seeded(50))
-  expect(sparedTurns).toBeGreaterThan(100)
+  expect(sparedPasses).toBeGreaterThan(100)
 })
