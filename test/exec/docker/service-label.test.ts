@@ -67,9 +67,9 @@ test('the label stays the same from one release to the next', () => {
 })
 
 test('the key of a job stays the same from one release to the next', () => {
-  const annotations = { ...db.annotations, 'fnd.io/run-once': 'true', 'fnd.io/any-port': 'true' }
+  const annotations = { ...db.annotations, 'fnd.io/run-once': 'true' }
   expect(planOf({ annotations }).spec.key).toBe(
-    '',
+    '4899cb0e7ed369336f01b6bec7b1e47f9ab67c7f987b4b7a951c2352ba3ca8f6',
   )
 })
 
