@@ -79,17 +79,17 @@ export function localInstances(
   fnId: string,
 ): FnInstances {
   const route = store.routes.fnById(fnId)
-  const versions = runner
+  const versions = runner.pool
     .knownSpecs()
     .filter(spec => spec.fnId === fnId && (spec.routeId || spec.isIsolated))
   const keys = [...(route ? [invocations.specOf(route)] : []), ...versions].map(spec => spec.key)
-  const tcp = route && runner.tcpPortsOf(invocations.specOf(route).key)
+  const tcp = route && runner.pool.tcpPortsOf(invocations.specOf(route).key)
   return {
     serves_http: tcp && !tcp.refusesCalls,
-    ...sumCounts(runner.stats().fns.filter(one => keys.includes(one.key))),
+    ...sumCounts(runner.pool.stats().fns.filter(one => keys.includes(one.key))),
     data_file: route && driver.records.dataFileOf(invocations.specOf(route)),
     instances: keys
-      .flatMap(key => runner.instancesOf(key))
+      .flatMap(key => runner.pool.instancesOf(key))
       .map(({ id, pid, memoryBytes }) => ({ id, pid, memory_bytes: memoryBytes ?? null })),
   }
 }

@@ -16,6 +16,7 @@ import { type CallOutcome, codeOf } from './calls/call.ts'
 import type { FnSpec } from './driver.ts'
 import { isolatedKey } from './instances/isolated.ts'
 import type { CallObserver } from './observers.ts'
+import type { ManagedPool } from './managed-pool.ts'
 import type { FnLoad } from './pool/fleet.ts'
 import type { Runner } from './runner.ts'
 
@@ -42,10 +43,8 @@ export interface CodeSource {
 }
 
 export interface InvocationDeps {
-  readonly runner: Pick<
-    Runner,
-    'call' | 'refuse' | 'define' | 'retire' | 'loadOf' | 'needMbOf' | 'prewarm'
-  >
+  readonly runner: Pick<Runner, 'call' | 'refuse'>
+  readonly pool: Pick<ManagedPool, 'define' | 'retire' | 'loadOf' | 'needMbOf' | 'prewarm'>
   readonly specOf: (route: FnRoute) => FnSpec
   /** If absent, all code is local. */
   readonly code?: CodeSource
@@ -82,18 +81,18 @@ export class Invocations {
       return false
     }
     const { key, staticSite, isStopped } = this.specOf(route)
-    return isStopped || staticSite !== undefined || this.#deps.runner.prewarm(key, slots)
+    return isStopped || staticSite !== undefined || this.#deps.pool.prewarm(key, slots)
   }
 
   /** The function's load on this node; undefined if it is not defined in the pool. */
   loadOf(route: FnRoute): FnLoad | undefined {
     const target = this.#targets.get(routeId(route))
-    return target?.route === route ? this.#deps.runner.loadOf(target.spec.key) : undefined
+    return target?.route === route ? this.#deps.pool.loadOf(target.spec.key) : undefined
   }
 
   isolatedLoadOf(route: FnRoute): FnLoad | undefined {
     const target = this.#targets.get(routeId(route))
-    return target && this.#deps.runner.loadOf(isolatedKey(target.spec.key))
+    return target && this.#deps.pool.loadOf(isolatedKey(target.spec.key))
   }
 
   /** Memory and concurrency of one instance; provisional until the code is local. */
@@ -106,7 +105,7 @@ export class Invocations {
     return {
       memoryMb,
       concurrency,
-      ...(spec.isService && { needMb: () => this.#deps.runner.needMbOf(spec) }),
+      ...(spec.isService && { needMb: () => this.#deps.pool.needMbOf(spec) }),
       ...(nodeRange !== undefined && { nodeRange }),
       ...(architecture !== undefined && { architecture }),
       ...(staticSite && { staticSite }),
@@ -157,11 +156,11 @@ export class Invocations {
     const target = this.#targets.get(routeId(route))
     const spec = this.#deps.specOf(route)
     if (target !== undefined && target.spec.key !== spec.key) {
-      this.#deps.runner.retire(target.spec.key)
+      this.#deps.pool.retire(target.spec.key)
     }
     this.#waitingForCode.delete(routeId(route))
     this.#targets.set(routeId(route), { route, spec })
-    this.#deps.runner.define(spec)
+    this.#deps.pool.define(spec)
     return spec
   }
 
@@ -174,7 +173,7 @@ export class Invocations {
     const target = this.#targets.get(fnId)
     if (target === undefined) return
     this.#targets.delete(fnId)
-    this.#deps.runner.retire(target.spec.key)
+    this.#deps.pool.retire(target.spec.key)
   }
 
   #hold(route: FnRoute, request: CallRequest): void {

@@ -1,14 +1,12 @@
 /**
- * Runs calls on this node. The pure `pool/` decides which instance takes a call, and when instances
- * start, pause and stop. A driver (`process/` or `docker/`) starts them. The runner joins the two:
- * it reports each event to the pool, and carries out the effects that the pool returns.
+ * Runs calls on this node. The pure `pool/` decides which instance takes a call, and the runner
+ * sends the call there and reports its end. Specs and instances belong to managed-pool.ts.
  *
  * A call goes through queued → placed → running → done. The call path allocates one `ActiveCall`
  * and one exchange, sets no timer of its own and touches no disk; one sweep (sweeper.ts) enforces
  * all deadlines. A bug fails the call at hand, if there is one, and the pool is then rebuilt
  * (pool-repair.ts).
  */
-// biome-ignore-all lint/style/noExcessiveLinesPerFile: the steps of a call share private state
 
 import { assert, FndError } from '../base/errors.ts'
 import { reportFault, type Unit } from '../base/faults.ts'
@@ -25,59 +23,48 @@ import { cutOff, markInterrupted, waitBeforeEviction } from './calls/interruptio
 import { Pins, pollTimeoutMs } from './calls/pins.ts'
 import { errorOfResponse } from './calls/response-error.ts'
 import { Streams } from './calls/streams.ts'
-import type { FnSpec, Instance, TcpPorts } from './driver.ts'
+import type { FnSpec } from './driver.ts'
 import type { VolumeSpec } from './files/volume.ts'
 import { InstanceChecks } from './instances/instance-checks.ts'
 import { IsolatedSpecs } from './instances/isolated.ts'
-import { InstanceLifecycle, type LifecycleOptions, unitOf } from './instances/lifecycle.ts'
-import { loadByRoute } from './instances/load-by-route.ts'
+import { type InstanceLifecycle, unitOf } from './instances/lifecycle.ts'
 import { PoolRepair } from './instances/pool-repair.ts'
 import { asServiceError, stoppedError } from './instances/service-error.ts'
-import { lastGraceMsMax, shortGraceMs } from './instances/stops.ts'
 import { Sweeper } from './instances/sweeper.ts'
-import { NodeMemory, type NodeMemoryDeps } from './memory/node-memory.ts'
+import { type CallEffect, ManagedPool, type ManagedPoolOptions } from './managed-pool.ts'
+import type { NodeMemory } from './memory/node-memory.ts'
 import { type CallObserver, containedObservers } from './observers.ts'
-import { guessOf } from './pool/estimates.ts'
-import type { FnLoad } from './pool/fleet.ts'
-import type { Holding, Keep } from './pool/holding.ts'
-import type { PoolLoad } from './pool/inventory.ts'
-import { type Effect, type InstanceId, Pool, type PoolLimits } from './pool/pool.ts'
+import { type InstanceId, Pool } from './pool/pool.ts'
 import type { SiteCalls } from './static/calls.ts'
 
-export interface RunnerOptions extends LifecycleOptions {
-  readonly pool: PoolLimits
-  /** Absent: only `pool.memoryMbMax` limits memory. */
-  readonly hostMemory?: NodeMemoryDeps['host']
+export interface RunnerOptions extends ManagedPoolOptions {
   /** Whether the cores were saturated since the previous check. */
   readonly isSaturated: () => boolean
   readonly sites?: SiteCalls
   /** Why the volume of a spec admits no call now. */
   readonly volumeRefusalOf?: (volume: VolumeSpec) => FndError | undefined
   readonly calls: CallObserver
-  readonly onEndedForMemory?: NodeMemoryDeps['onEnded']
 }
 
 /** Only calls older than this are worth the cost of listening for their caller's disconnect. */
 const watchedFromMs = 100
 
 export class Runner {
+  readonly pool: ManagedPool
   readonly memory: NodeMemory
   readonly sweeper: Sweeper
   readonly #options: RunnerOptions
-  readonly #pool: Pool<ActiveCall>
-  readonly #specs = new Map<string, FnSpec>()
-  /** Specs to forget once the pool has forgotten them. Until then it may start their instances. */
-  readonly #retired = new Set<string>()
+  /** The pure pool inside `pool`, in which calls acquire and release their slots directly. */
+  readonly #slots: Pool<ActiveCall>
   readonly #lifecycle: InstanceLifecycle
   readonly #pins: Pins
-  readonly #isolated = new IsolatedSpecs(this)
+  readonly #isolated: IsolatedSpecs
   /** Calls that wait for a slot or hold one. */
   readonly #calls = new CallList()
   readonly #deadlines = new DeadlineFormatter()
   readonly #streams: Streams
   readonly #repair: PoolRepair
   #isDraining = false
-  #isApplyScheduled = false
   #onDrained: (() => void) | null = null
 
   constructor(given: RunnerOptions) {
@@ -85,27 +72,17 @@ export class Runner {
     const options = { ...given, ...observers }
     this.#options = options
     const pool = new Pool<ActiveCall>(options.pool)
-    this.#pool = pool
-    const lifecycle = new InstanceLifecycle(options, pool, this)
+    this.#slots = pool
+    this.pool = new ManagedPool(options, pool, this)
+    const { lifecycle, memory, specs, retired } = this.pool
     this.#lifecycle = lifecycle
+    this.memory = memory
+    this.#isolated = new IsolatedSpecs(this.pool)
     const changePool = <T>(change: (nowMs: number) => T) =>
-      this.changePool(() => change(this.#now()))
-    this.memory = new NodeMemory({
-      pool,
-      changePool,
-      host: options.hostMemory,
-      totalMbMax: options.pool.memoryMbMax,
-      specs: this.#specs,
-      instances: () => lifecycle.running.values(),
-      interrupt: (id, reason) => this.interrupt(call => call.running?.id === id, reason),
-      hurryStops: () => lifecycle.stops.hurryForMemory(),
-      nowMs: () => this.#now(),
-      wake: () => this.sweeper.wake(),
-      onEnded: options.onEndedForMemory,
-    })
+      this.pool.changePool(() => change(this.#now()))
     this.#streams = new Streams(
       pool,
-      one => this.#isDraining || (this.#retired.has(one.spec.key) && !this.#pins.isHeld(one)),
+      one => this.#isDraining || (retired.has(one.spec.key) && !this.#pins.isHeld(one)),
     )
     const { running } = lifecycle
     const calls = () => this.#calls.copy()
@@ -114,133 +91,25 @@ export class Runner {
       pool,
       limits: options.pool,
       isRunning: ({ id }) => running.has(id),
-      isRetired: ({ spec }) => this.#retired.has(spec.key),
+      isRetired: ({ spec }) => retired.has(spec.key),
       place: placeAgain,
       refuse: (call, code) => this.#guard(call, () => this.#refuse(call, new FndError(code))),
     })
-    const parts = { pool, calls, placeAgain, pins: this.#pins, memory: this.memory }
-    const specs = { specs: this.#specs, retired: this.#retired }
+    const parts = { pool, calls, placeAgain, pins: this.#pins, memory }
     const { isSaturated } = options
-    this.#repair = new PoolRepair({ ...parts, ...specs, lifecycle })
+    this.#repair = new PoolRepair({ ...parts, specs, retired, lifecycle })
     this.sweeper = new Sweeper({
       ...parts,
-      ...specs,
+      specs,
+      retired,
       repair: this.#repair,
       isolated: this.#isolated,
       checks: new InstanceChecks({ ...parts, running, observers, changePool, isSaturated }),
       checkCall: (call, nowMs) => this.#guard(call, () => this.#check(call, nowMs)),
-      operate: change => this.#operate(change),
+      operate: change => this.pool.operate(change),
       isDraining: () => this.#isDraining,
       nowMs: () => this.#now(),
     })
-  }
-
-  stats(): ReturnType<Pool<ActiveCall>['stats']> {
-    return this.#pool.stats()
-  }
-
-  strain(): ReturnType<Pool<ActiveCall>['strain']> {
-    return this.#pool.strain(this.#now())
-  }
-
-  /** Starts instances for calls that are expected soon. Poll it until it returns true. */
-  prewarm(key: string, slots: number): boolean {
-    return this.changePool(() => this.#pool.prewarm(key, slots, this.#now())) === true
-  }
-
-  keep(key: string, keep: Keep): void {
-    if (this.#pool.isKeeping(key, keep)) return
-    this.changePool(() => this.#pool.keep(key, keep, this.#now()), this.#specs.get(key))
-  }
-
-  holdingOf(key: string): Holding {
-    return this.#pool.holdingOf(key)
-  }
-
-  loadOf(key: string): FnLoad | undefined {
-    return this.#pool.loadOf(key, this.#now())
-  }
-
-  get memoryMbFree(): number {
-    return this.#pool.memoryMbFree
-  }
-
-  get quotas(): Pool<ActiveCall>['quotas'] {
-    return this.#pool.quotas
-  }
-
-  /**
-   * The size of another instance, for placement. The result is at least what a node that has never
-   * run the service assumes, so that the nodes agree on which of them has room.
-   */
-  needMbOf({ key, isService, memoryMb }: FnSpec): number {
-    return isService ? Math.max(this.#pool.needMbOf(key) ?? 0, guessOf(memoryMb)) : memoryMb
-  }
-
-  get limits(): PoolLimits {
-    return this.#options.pool
-  }
-
-  /** The pool's load, keyed by function id. */
-  load(): PoolLoad {
-    return loadByRoute(this.#pool.load(this.#now()), this.#specs)
-  }
-
-  knownSpecs(): FnSpec[] {
-    return [...this.#specs.values()]
-  }
-
-  /** The spec of each instance that is starting, running or stopping. */
-  runningSpecs(): FnSpec[] {
-    return Array.from(this.#lifecycle.running.values(), ({ spec }) => spec)
-  }
-
-  instancesOf(key: string): ReturnType<InstanceLifecycle['instancesOf']> {
-    return this.#lifecycle.instancesOf(key)
-  }
-
-  /** Restarts the idle timeout of the instance with this name, if there is one. */
-  touch(instanceId: string): void {
-    const running = this.#lifecycle.running.values().find(({ name }) => name === instanceId)
-    if (running) this.#operate(() => this.#pool.touch(running.id, this.#now()), running.spec)
-  }
-
-  /** The instance that the next call would get without waiting. */
-  nextInstanceOf(key: string): Instance | undefined {
-    const id = this.#pool.nextInstanceOf(key)
-    return id === undefined ? undefined : (this.#lifecycle.running.get(id)?.instance ?? undefined)
-  }
-
-  /** The private ports of a ready instance of the spec, if there is one. */
-  tcpPortsOf(key: string): TcpPorts | undefined {
-    return this.allTcpPortsOf(key)[0]
-  }
-
-  allTcpPortsOf(key: string): TcpPorts[] {
-    const found: TcpPorts[] = []
-    for (const { spec, instance, isStopping } of this.#lifecycle.running.values()) {
-      if (spec.key !== key || isStopping) continue
-      if (instance?.tcp?.stopping.aborted === false) found.push(instance.tcp)
-    }
-    return found
-  }
-
-  /** Registers a spec and starts its `instancesMin`, or applies new limits to a known key. */
-  define(spec: FnSpec): void {
-    const isKnown = this.#pool.has(spec.key) && this.#specs.get(spec.key) === spec
-    // A retiring spec that is wanted again, because a change was undone, is kept.
-    if (isKnown && !this.#retired.has(spec.key)) return
-    this.#retired.delete(spec.key)
-    this.#specs.set(spec.key, spec)
-    const needMb = spec.isService ? this.memory.needMbOf(spec, 'web') : undefined
-    this.changePool(() => this.#pool.define(spec, this.#now(), needMb), spec)
-  }
-
-  /** The function changed or was deleted: its instances stop as they become idle. */
-  retire(key: string): void {
-    if (!this.#specs.has(key)) return
-    this.#retired.add(key)
-    this.changePool(() => this.#pool.retire(key, this.#now()), this.#specs.get(key))
   }
 
   /**
@@ -258,7 +127,7 @@ export class Runner {
       if (spec.staticSite)
         return this.#options.sites?.run(call, spec.staticSite, this.#options.calls)
       this.#place(call, call.arrivedMs)
-      this.#applyEffectsSoon()
+      this.pool.applyEffectsSoon()
     } catch (cause) {
       this.#drop(call, cause)
     }
@@ -284,10 +153,10 @@ export class Runner {
       return this.#calls.add(call)
     const { spec } = call
     // The function may have changed while this call was on its way in.
-    const isStale = !this.#pool.has(spec.key)
-    if (isStale) this.define(spec)
-    const placement = this.#pool.acquire(spec.key, call, nowMs, call.request)
-    if (isStale) this.retire(spec.key)
+    const isStale = !this.#slots.has(spec.key)
+    if (isStale) this.pool.define(spec)
+    const placement = this.#slots.acquire(spec.key, call, nowMs, call.request)
+    if (isStale) this.pool.retire(spec.key)
     if (placement === 'busy') return this.#refuse(call, new FndError('busy'))
     if (placement === 'too-large') return this.#refuse(call, new FndError('node-too-small'))
     this.#calls.add(call)
@@ -300,11 +169,7 @@ export class Runner {
    * instance may be waiting for this very call.
    */
   #mayBeAwaited({ spec }: ActiveCall, { code }: FndError): boolean {
-    return code === 'volume-busy' && this.unansweredRequestOf(spec.key) !== undefined
-  }
-
-  unansweredRequestOf(key: string): string | undefined {
-    return this.#lifecycle.unansweredRequestOf(key)
+    return code === 'volume-busy' && this.pool.unansweredRequestOf(spec.key) !== undefined
   }
 
   hasCallWaiting(key: string, sinceMs: number): boolean {
@@ -322,7 +187,7 @@ export class Runner {
   /** Withdraws a waiting call. False if it already has a slot or has finished. */
   withdraw(call: ActiveCall): boolean {
     // If no other node takes the call, its caller gets this error.
-    const detail = call.request.attempt ? undefined : this.#pool.quotaShortageOf(call.spec.key)
+    const detail = call.request.attempt ? undefined : this.#slots.quotaShortageOf(call.spec.key)
     if (call.wasRecalled) return false
     return this.#cancel(
       call,
@@ -333,9 +198,9 @@ export class Runner {
   /** Fails a call if it still waits in the pool, and returns whether it did. */
   #cancel(call: ActiveCall, errorOf: () => FndError): boolean {
     const isCancelled = this.#guard(call, () => {
-      if (!this.#pool.cancel(call, this.#now())) return false
+      if (!this.#slots.cancel(call, this.#now())) return false
       this.#refuse(call, errorOf())
-      this.#applyEffectsSoon()
+      this.pool.applyEffectsSoon()
       return true
     })
     return isCancelled ?? true
@@ -344,8 +209,8 @@ export class Runner {
   /** Resolves when the code of a failed call has stopped, which may take its instance's exit. */
   endOf(call: ActiveCall): Promise<CallEnd> {
     const replace = (id: InstanceId) =>
-      this.#pool.replace(id, this.#now() >= call.deadlineMs, this.#now())
-    return endOf(call, this.#options.instances, id => this.changePool(() => replace(id)) === true)
+      this.#slots.replace(id, this.#now() >= call.deadlineMs, this.#now())
+    return endOf(call, this.#options.instances, id => this.pool.changePool(() => replace(id)) === true)
   }
 
   /** Fails a call that has no slot. */
@@ -387,13 +252,13 @@ export class Runner {
     if (running === undefined || client === null || client === undefined || client.isClosed) {
       // The instance exited since the pool decided. Nothing was sent, so the call may go elsewhere.
       this.#placeAgain(call)
-      return this.#applyEffectsSoon()
+      return this.pool.applyEffectsSoon()
     }
     const hasNoHttp = running.instance?.tcp?.refusesCalls
     if (hasNoHttp || (!call.wasRecalled && call.request.tryStart?.(call) === false)) {
-      this.#pool.release(id, 0, 'keep', nowMs)
+      this.#slots.release(id, 0, 'keep', nowMs)
       this.#refuse(call, new FndError(hasNoHttp ? 'private-port-only' : 'call-moved'))
-      return this.#applyEffectsSoon()
+      return this.pool.applyEffectsSoon()
     }
     call.running = running
     call.run(nowMs, running.startedMs, running.readyMs)
@@ -461,12 +326,12 @@ export class Runner {
     // An instance that got calls early is judged by its start check, and not by those calls.
     if (running.instance === null) verdict = 'keep'
     if (verdict === 'unfit') running.isUnfit = true
-    if (outcome === 'timed-out') running.hasBlockedSeveral ||= this.#pool.blocksSeveral(running.id)
+    if (outcome === 'timed-out') running.hasBlockedSeveral ||= this.#slots.blocksSeveral(running.id)
     // The lifetime of a stream must not distort the estimate of run time.
     const runMs = call.isStream ? 0 : call.phases(nowMs).runMs
-    if (call.isStream) this.#pool.countStream(running.id, -1)
+    if (call.isStream) this.#slots.countStream(running.id, -1)
     this.#pins.releasing(call, running, nowMs)
-    this.#pool.release(running.id, runMs, verdict, nowMs)
+    this.#slots.release(running.id, runMs, verdict, nowMs)
     const code = codeOf(outcome)
     if (code === 'function-died') running.brokenCalls += 1
     if (call.respondedMs === 0 && code !== undefined) {
@@ -474,58 +339,22 @@ export class Runner {
         this.#guard(call, () => this.#fail(call, error)),
       )
     }
-    this.#applyEffectsSoon()
+    this.pool.applyEffectsSoon()
     if (this.#isDraining) this.#checkDrained()
   }
 
-  /**
-   * Defers effects to the end of this turn of the event loop, so that calls that get freed slots
-   * are sent together: an instance that is woken separately for each takes 50% longer.
-   */
-  #applyEffectsSoon(): void {
-    if (this.#isApplyScheduled || !this.#pool.hasEffects) return
-    this.#isApplyScheduled = true
-    setImmediate(() => {
-      this.#isApplyScheduled = false
-      this.#applyEffects()
-    })
+  /** Carries out the pool's decision about a call that was waiting. */
+  applyToCall(effect: CallEffect): void {
+    this.#guard(effect.call, () => this.#applyToCall(effect))
   }
 
-  #applyEffects(): void {
-    try {
-      for (const effect of this.#pool.takeEffects()) {
-        this.sweeper.wake()
-        if ('call' in effect) this.#guard(effect.call, () => this.#applyToCall(effect))
-        else this.#lifecycle.apply(effect, this.#specs.get(effect.key))
-      }
-    } catch (cause) {
-      this.repairAfter(cause, unitOf('placing instances', undefined))
-    }
-  }
-
-  #applyToCall(effect: Extract<Effect<ActiveCall>, { call: ActiveCall }>): void {
+  #applyToCall(effect: CallEffect): void {
     if (effect.do === 'assign') return this.#assign(effect.call, effect.instance, this.#now())
     const { code, call } = effect
     const detail =
       effect.detail ?? (code === 'busy' ? this.#lifecycle.describeFetch(call.spec) : undefined)
     const error = new FndError(code, { detail })
     this.#refuse(call, call.spec.isService ? asServiceError(error) : error)
-  }
-
-  /** Runs an operation of the pool, and then its effects. Undefined after a bug. */
-  changePool<T>(change: () => T, spec?: FnSpec): T | undefined {
-    this.sweeper.wake()
-    return this.#operate(change, spec)
-  }
-
-  #operate<T>(change: () => T, spec?: FnSpec): T | undefined {
-    try {
-      return change()
-    } catch (cause) {
-      return void this.repairAfter(cause, unitOf('placing instances', spec))
-    } finally {
-      this.#applyEffects()
-    }
   }
 
   /** Runs a step of one call. Undefined after a bug. */
@@ -599,7 +428,7 @@ export class Runner {
   async drain(timeoutMs: number, lastGraceMs = timeoutMs): Promise<void> {
     const untilMs = this.#now() + timeoutMs
     this.#isDraining = true
-    this.changePool(() => this.#pool.drain(this.#now()))
+    this.pool.changePool(() => this.#slots.drain(this.#now()))
     const { promise: drained, resolve } = Promise.withResolvers<void>()
     this.#onDrained = resolve
     this.#checkDrained()
@@ -607,15 +436,7 @@ export class Runner {
     this.sweeper[Symbol.dispose]()
     for (const call of this.#calls.copy()) this.#cancel(call, () => new FndError('shutting-down'))
     this.interrupt(() => true, 'its node is stopping')
-    const stopped = Promise.all(
-      [...this.#lifecycle.running.values()].map(({ id, spec }) =>
-        this.#lifecycle.stopInOrder(id, 'draining', this.#specs.get(spec.key)),
-      ),
-    )
-    await withTimeout(systemClock, stopped, Math.max(0, untilMs - this.#now()))
-    this.#lifecycle.overdue.abort()
-    this.#lifecycle.stops.hurryAll(Math.max(shortGraceMs, Math.min(lastGraceMs, lastGraceMsMax)))
-    await stopped
+    await this.pool.stopAll(untilMs, lastGraceMs)
   }
 
   #checkDrained(): void {

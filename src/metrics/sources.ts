@@ -1,6 +1,6 @@
 /** The minimal interfaces through which the metrics read the rest of fnd. */
 
-/** Instances by state. `wait`: not started yet, waiting for memory or for other starts to finish. */
+/** Instances by state. `wait`: not started yet, and waiting for memory or for other starts. */
 export interface InstanceCounts {
   readonly wait: number
   readonly start: number

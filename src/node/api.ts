@@ -283,7 +283,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         clock: systemClock,
         onlyAppOf: request => guard.adminRequestOf(request).appId,
       }),
-      quotaUseApi(guard, reportQuotaUse({ cluster, runner: exec.runner, metrics })),
+      quotaUseApi(guard, reportQuotaUse({ cluster, pool: exec.runner.pool, metrics })),
       certificatesApi(certificates, guard),
       rotationApi(deps.access.rotation, guard),
       webhookApi(deps.webhook, admin),

@@ -105,14 +105,14 @@ export function openBalancer(
     invoke: (to, call) => peers.invoke(to, call),
     reject: (id, what) => peers.reject(id, what),
     local: localExecutorOf({ invocations, runner }),
-    waitMs: runner.limits.waitMs,
+    waitMs: runner.pool.limits.waitMs,
   })
   const exchange = new LoadExchange({
     selfId,
     loads,
     nowMs,
     own: () => ({
-      ...runner.load(),
+      ...runner.pool.load(),
       busy: cores.busy,
       isDraining: balancer.isDraining,
       nodeVersion: balancer.isAlone ? undefined : deps.hostNode?.version,
@@ -151,7 +151,7 @@ export function openBalancer(
     balancer,
     handOff: () =>
       handOff({
-        fns: () => runner.load().fns,
+        fns: () => runner.pool.load().fns,
         failoverNodeFor: fnId => balancer.failoverNodeFor(fnId),
         prewarm: prewarmOn,
       }),
@@ -252,7 +252,7 @@ export function localExecutorOf({
     call: (route, request) => invocations.call(route, request),
     loadOf: route => invocations.loadOf(route),
     withdraw: call => runner.withdraw(call),
-    memoryMbFree: () => runner.memoryMbFree,
+    memoryMbFree: () => runner.pool.memoryMbFree,
     sizeOf: route => {
       const size = invocations.sizeOf(route)
       const { nodeRange, architecture, staticSite } = size

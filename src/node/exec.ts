@@ -252,6 +252,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     hasReplacedOn(route, store.identity.nodeId) ? withoutRollout(route) : route
   const invocations = new Invocations({
     runner,
+    pool: runner.pool,
     specOf(route) {
       const spec = specs.of(here(route))
       // Another key retires the instances of a function that stops, or of a volume that closes.
@@ -338,7 +339,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         }
       // A running instance of the same image and settings shows all that a trial would.
       const isPinnedFunction = !spec.isService && !!spec.digest && !driver.takes(spec.image)
-      if (isPinnedFunction && runner.holdingOf(spec.key).ready > 0) return { servesHttp: false }
+      if (isPinnedFunction && runner.pool.holdingOf(spec.key).ready > 0) return { servesHttp: false }
       const trialDeps = { starter, newId, memory, kept: keptTrials }
       const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
       using _names = deps.networks().planNames(app.id, siblings)

@@ -72,7 +72,7 @@ export async function startNode(
     closed,
     readyChecks: node.readyChecks,
     isOnlyNode,
-    extraStopMs: () => extraStopMsOf(node.exec.runner.runningSpecs()),
+    extraStopMs: () => extraStopMsOf(node.exec.runner.pool.runningSpecs()),
     reloadCertificates: async () => node.tls?.reload(),
     [Symbol.asyncDispose]: stop,
   }

@@ -160,7 +160,7 @@ function standbysOf({
   const { hostNode } = exec.driver
   return new Standbys({
     nodeId: store.identity.nodeId,
-    runner,
+    pool: runner.pool,
     oldKeyOf: route => specs.of(route).key,
     servingSpecOf: route => invocations.specOf(route),
     async loadSpec(route) {
@@ -189,7 +189,7 @@ function standbysOf({
 function keptInstancesOf({ exec, balancing }: RolloutsDeps): KeptInstances {
   const { runner, invocations, specs } = exec
   return new KeptInstances({
-    runner,
+    pool: runner.pool,
     isLocal: route => specs.isLocal(route),
     specOf(route) {
       const spec = specs.needsInstances(route) ? invocations.specOf(route) : undefined

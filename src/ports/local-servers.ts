@@ -7,13 +7,13 @@ import type { ContainerNetwork } from '../exec/network.ts'
 import { reachablePorts } from '../exec/process/sockets/listeners.ts'
 import type { StartProgress } from '../exec/readiness/progress.ts'
 import { startTimeoutMsOf } from '../exec/readiness/web.ts'
-import type { Runner } from '../exec/runner.ts'
+import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { PortState } from './open-ports.ts'
 import type { Target } from './peer-streams.ts'
 
 export interface LocalServersDeps {
   readonly clock: Clock
-  readonly runner: Pick<Runner, 'allTcpPortsOf' | 'holdingOf'>
+  readonly pool: Pick<ManagedPool, 'allTcpPortsOf' | 'holdingOf'>
   /** Returns the spec of the version that serves. */
   readonly specOf: (fnId: string) => FnSpec | undefined
   /** The starts under way, if the function is a member of a replica group. */
@@ -67,7 +67,7 @@ export class LocalServers {
 
   readyOf(fnId: string): TcpPorts[] {
     const spec = this.#deps.specOf(fnId)
-    const all = spec === undefined ? [] : this.#deps.runner.allTcpPortsOf(spec.key)
+    const all = spec === undefined ? [] : this.#deps.pool.allTcpPortsOf(spec.key)
     const staying = all.filter(one => !this.#leaving.has(one))
     return staying.length > 0 ? staying : all
   }
@@ -147,7 +147,7 @@ export class LocalServers {
   #startingOf(fnId: string): Container[] {
     const { key = '' } = this.#deps.specOf(fnId) ?? {}
     const newestFirst = [...this.#containers].filter(one => one.key === key).reverse()
-    return newestFirst.slice(0, this.#deps.runner.holdingOf(key).starting)
+    return newestFirst.slice(0, this.#deps.pool.holdingOf(key).starting)
   }
 
   async #listens(container: Container, port: number): Promise<boolean> {

@@ -128,7 +128,7 @@ export class PrivatePorts implements Disposable {
     this.#activity = new Activity(clock)
     this.servers = new LocalServers({
       clock,
-      runner: deps.exec.runner,
+      pool: deps.exec.runner.pool,
       specOf: fnId => this.#specOf(fnId),
       memberStartsOf: fnId => this.#memberStartsOf(fnId),
     })

@@ -2,7 +2,7 @@
 
 import { contain, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
-import type { Runner } from '../exec/runner.ts'
+import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import type { NodeCandidate } from '../lb/candidate.ts'
 import { keeperOf, runsInstances, soleKeeperOf, takesCalls } from '../lb/keeper.ts'
@@ -15,7 +15,7 @@ import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
 export interface KeptDeps {
-  readonly runner: Pick<Runner, 'keep' | 'holdingOf'>
+  readonly pool: Pick<ManagedPool, 'keep' | 'holdingOf'>
   /** Whether the route's code is on this node. */
   readonly isLocal: (route: FnRoute) => boolean
   /** Undefined if it takes no requests. Defines it in the pool. */
@@ -106,7 +106,7 @@ export class KeptInstances {
 
   #keep(route: FnRoute, keepsOne: boolean): void {
     const spec = this.#deps.specOf(route)
-    if (spec !== undefined) this.#deps.runner.keep(spec.key, { keepsOne })
+    if (spec !== undefined) this.#deps.pool.keep(spec.key, { keepsOne })
   }
 
   /** The functions whose kept instances are starting here, and have not failed. */
@@ -118,22 +118,22 @@ export class KeptInstances {
   }
 
   #isWarming({ route, changedMs, isKeeper }: Kept): boolean {
-    const { specOf, isLocal, runner, nowMs } = this.#deps
+    const { specOf, isLocal, pool, nowMs } = this.#deps
     const spec = specOf(route)
     const wanted = Math.max(spec?.instancesMin ?? 0, isKeeper ? instanceCountOf(route.fn) : 0)
     if (spec === undefined || wanted === 0) return false
     if (!isLocal(route)) return nowMs() - changedMs < fetchMsMax
-    const { ready, starting, hasFailed } = runner.holdingOf(spec.key)
+    const { ready, starting, hasFailed } = pool.holdingOf(spec.key)
     return ready < wanted && starting > 0 && !hasFailed
   }
 
   /** The functions that lack some of their kept instances here, for want of memory or quota. */
   withoutRoom(): FnRoute[] {
-    const { specOf, runner } = this.#deps
+    const { specOf, pool } = this.#deps
     return [...this.#all.values()].flatMap(({ route, isKeeper }) => {
       const spec = specOf(route)
       if (spec === undefined || route.rollout !== undefined) return []
-      const { ready, starting, roomMb } = runner.holdingOf(spec.key)
+      const { ready, starting, roomMb } = pool.holdingOf(spec.key)
       // Without any instance, the state of the service says so.
       const count = isKeeper && ready > 0 ? instanceCountOf(route.fn) : 0
       const wanted = Math.min(Math.max(spec.instancesMin, count), spec.instancesMax)

@@ -165,7 +165,7 @@ export class ServiceOrder implements StartOrder, Disposable {
     const { cluster } = this.#deps
     const exec = this.#deps.exec()
     const { key, volume, isService, isStopped } = exec.invocations.specOf(route)
-    const { starting, hasFailed } = exec.runner.holdingOf(key)
+    const { starting, hasFailed } = exec.runner.pool.holdingOf(key)
     const peers = this.#peersOf(route)
     // A change of the app's config replaces a server and its clients at the same time.
     if (
@@ -192,7 +192,7 @@ export class ServiceOrder implements StartOrder, Disposable {
     if (!isKeptWarm(route.fn) || !specs.needsInstances(route)) return true
     const { key } = invocations.specOf(route)
     const isHere =
-      roleOf(route.fn) === 'client' ? runner.holdingOf(key).ready > 0 : runner.tcpPortsOf(key)
+      roleOf(route.fn) === 'client' ? runner.pool.holdingOf(key).ready > 0 : runner.pool.tcpPortsOf(key)
     return Boolean(isHere) || this.#peersOf(route).some(one => one.free + one.running > 0)
   }
 
@@ -224,7 +224,7 @@ export class ServiceOrder implements StartOrder, Disposable {
   #localProcesses(): LocalProcess[] {
     const { runner, driver } = this.#deps.exec()
     return [
-      ...runner.runningSpecs().map(spec => ({ spec, purpose: 'instance' as const })),
+      ...runner.pool.runningSpecs().map(spec => ({ spec, purpose: 'instance' as const })),
       ...driver.records.workers().map(spec => ({ spec, purpose: 'worker' as const })),
     ]
   }

@@ -86,7 +86,7 @@ export class Predecessors {
     const { key } = invocations.specOf(route)
     const wanted = [key, isolatedKey(key)]
     if (route.rollout && !route.rollout.failure) wanted.push(specs.of(withoutRollout(route)).key)
-    return runner
+    return runner.pool
       .runningSpecs()
       .filter(one => (one.routeId ?? one.fnId) === route.fn.id && !wanted.includes(one.key))
   }

@@ -4,7 +4,7 @@ import { contain, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { VolumeAccess } from '../exec/parts.ts'
 import type { Holding } from '../exec/pool/holding.ts'
-import type { Runner } from '../exec/runner.ts'
+import type { ManagedPool } from '../exec/managed-pool.ts'
 import {
   hasReplacedOn,
   type Rollout,
@@ -18,7 +18,7 @@ import type { WorkerReport } from './workers.ts'
 
 export interface StandbyDeps {
   readonly nodeId: number
-  readonly runner: Pick<Runner, 'define' | 'retire' | 'prewarm' | 'keep' | 'holdingOf' | 'stats'>
+  readonly pool: Pick<ManagedPool, 'define' | 'retire' | 'prewarm' | 'keep' | 'holdingOf' | 'stats'>
   /** The key of the version from before the change. */
   readonly oldKeyOf: (route: FnRoute) => string
   /** The spec that this node runs the route's calls on. Defines it in the pool. */
@@ -111,7 +111,7 @@ export class Standbys {
         const workers = this.#deps.workersOf(route)
         const hasOnlyWorkers = workers !== undefined && standby.specs?.length === 0
         const [spec] = standby.specs ?? []
-        const readyCount = spec && this.#deps.runner.holdingOf(spec.key).ready
+        const readyCount = spec && this.#deps.pool.holdingOf(spec.key).ready
         standby.report = {
           ...report,
           home,
@@ -124,7 +124,7 @@ export class Standbys {
       })
       awaitsOthers ||= this.#holdsMemory(standby)
     }
-    const expectsRoom = awaitsOthers || this.#deps.runner.stats().fns.some(one => one.isRetired)
+    const expectsRoom = awaitsOthers || this.#deps.pool.stats().fns.some(one => one.isRetired)
     return inOrder.map(({ report, route }) => ({
       ...report,
       expectsRoom: expectsRoom && !hasVolume(route),
@@ -132,7 +132,7 @@ export class Standbys {
   }
 
   #holdsMemory({ specs = [], oldKey }: Standby): boolean {
-    return specs.some(({ key }) => key !== oldKey && this.#deps.runner.holdingOf(key).keptMb > 0)
+    return specs.some(({ key }) => key !== oldKey && this.#deps.pool.holdingOf(key).keptMb > 0)
   }
 
   /** Whether a function has given up its instances here, and needs their memory for new ones. */
@@ -169,14 +169,14 @@ export class Standbys {
   }
 
   #advance(standby: Standby, awaitsOthers: boolean): Partial<StandbyReport> {
-    const { runner, nodeId, whyUnfit, isDraining, volumes } = this.#deps
+    const { pool, nodeId, whyUnfit, isDraining, volumes } = this.#deps
     const { specs, oldKey, route, error } = standby
     const { home, hasOnlyWorkers } = standby.report
     if (home === 0) return { state: 'starting' }
     if (home === undefined ? isDraining() : home !== nodeId) return { state: 'unable', old: 'idle' }
     const step = route.rollout.steps[nodeId]
-    if (runner.holdingOf(oldKey).ready > 0) runner.keep(oldKey, { floor: 1 })
-    const before = runner.holdingOf(oldKey)
+    if (pool.holdingOf(oldKey).ready > 0) pool.keep(oldKey, { floor: 1 })
+    const before = pool.holdingOf(oldKey)
     const old = before.ready > 0 ? 'serving' : before.hasFailed ? 'failing' : 'idle'
     if (error !== undefined) return { old, ...failureOf(error) }
     if (specs === undefined) return { state: 'starting', old }
@@ -215,7 +215,7 @@ export class Standbys {
     const own = stateOf(spec, wanted)
     const others = canaries.map(one => stateOf(one, Math.min(wanted, 1)))
     const state = others.includes('starting') ? 'starting' : own
-    const { needMb, missingMb } = runner.holdingOf(spec.key)
+    const { needMb, missingMb } = pool.holdingOf(spec.key)
     return {
       state,
       old,
@@ -231,26 +231,26 @@ export class Standbys {
   }
 
   #start(spec: FnSpec, count: number, { route }: Standby) {
-    const { runner, servingSpecOf } = this.#deps
+    const { pool, servingSpecOf } = this.#deps
     const { key } = spec
     // A minimum that is not met would take the memory that another rollout frees for itself.
-    if (key !== servingSpecOf(route).key) runner.define({ ...spec, instancesMin: 0 })
+    if (key !== servingSpecOf(route).key) pool.define({ ...spec, instancesMin: 0 })
     if (count > 0) {
-      runner.prewarm(key, count * spec.concurrency)
-      const { ready, starting } = runner.holdingOf(key)
-      runner.keep(key, { floor: Math.min(count, ready + starting) })
+      pool.prewarm(key, count * spec.concurrency)
+      const { ready, starting } = pool.holdingOf(key)
+      pool.keep(key, { floor: Math.min(count, ready + starting) })
     }
-    return runner.holdingOf(key)
+    return pool.holdingOf(key)
   }
 
   /** Hands the instances over to the route if it now runs on them, and otherwise stops them. */
   #release({ specs = [], oldKey }: Standby, route: FnRoute | undefined): void {
-    const { runner, servingSpecOf, canariesOf } = this.#deps
+    const { pool, servingSpecOf, canariesOf } = this.#deps
     const canaries = route === undefined || route.rollout ? [] : canariesOf(route.fn.id)
     const inUse = route === undefined ? [] : [route, ...canaries].map(one => servingSpecOf(one).key)
     for (const key of [oldKey, ...specs.map(spec => spec.key)]) {
-      if (!inUse.includes(key)) runner.retire(key)
-      runner.keep(key, { floor: 0 })
+      if (!inUse.includes(key)) pool.retire(key)
+      pool.keep(key, { floor: 0 })
     }
   }
 }

@@ -7,7 +7,7 @@ import { isSnap, snapAdvice, snapProblem } from '../exec/docker/snap.ts'
 import type { Isolation, IsolationMeasure } from '../exec/driver.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { type Privileges, readPrivileges } from '../exec/process/namespaces/requirements.ts'
-import type { Runner } from '../exec/runner.ts'
+import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
 import { describeAllGaps, type FirewallGaps } from '../model/firewall-gaps.ts'
@@ -26,7 +26,7 @@ export async function doctorChecks(
   const isolation = driver.isolation()
   const containers = docker.engine.state.kind === 'up' ? docker.driver.isolation().measures : []
   return [
-    memoryCheck(runner),
+    memoryCheck(runner.pool),
     config.isAuthOff
       ? {
           name: 'admin token',
@@ -173,8 +173,8 @@ function adminAddressCheck(config: Config, addresses: OpenAddresses): Check {
   }
 }
 
-function memoryCheck(runner: Runner): Check {
-  const { memoryMbUsed, memoryMbAvailable } = runner.stats()
+function memoryCheck(pool: ManagedPool): Check {
+  const { memoryMbUsed, memoryMbAvailable } = pool.stats()
   const totalMb = memoryMbUsed + memoryMbAvailable
   const name = 'memory for functions'
   const note = `${memoryMbUsed} of ${totalMb} MB in use`

@@ -5,7 +5,7 @@ import * as is from '../base/shape.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
-import type { Runner } from '../exec/runner.ts'
+import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { WireQuotaUse } from '../wire/status.ts'
 
@@ -23,14 +23,14 @@ const useMethod = new PeerMethod('quota.use', {
 
 export function reportQuotaUse(deps: {
   readonly cluster: ClusterParts
-  readonly runner: Runner
+  readonly pool: ManagedPool
   readonly metrics: Metrics
 }): () => Promise<WireQuotaUse[]> {
-  const { cluster, runner, metrics } = deps
+  const { cluster, pool, metrics } = deps
   const { store, nodeId: node } = cluster
   for (const [name, figure] of gauges) {
     const samples = () =>
-      runner.quotas
+      pool.quotas
         .uses()
         .slice(0, appsMax)
         .map(use => ({
@@ -40,7 +40,7 @@ export function reportQuotaUse(deps: {
     metrics.add({ name, samples })
   }
   const gather = useMethod.share(cluster, () =>
-    runner.quotas.uses().map(({ appId, usedMb }) => ({ app_id: appId, node, used_mb: usedMb })),
+    pool.quotas.uses().map(({ appId, usedMb }) => ({ app_id: appId, node, used_mb: usedMb })),
   )
   return () => gather().then(joinLists)
 }

@@ -23,7 +23,7 @@ export function diskCheck(disk: DiskSpace): ReadyCheck {
 /** A node that has functions in containers is not ready without the Docker daemon. */
 export function dockerCheck({ docker, runner }: ExecParts): ReadyCheck {
   const { state, address, isConfigured } = docker.engine
-  const hasImages = runner.knownSpecs().some(spec => docker.driver.takes(spec.image))
+  const hasImages = runner.pool.knownSpecs().some(spec => docker.driver.takes(spec.image))
   const isRequired = hasImages || (isConfigured && state.kind === 'down')
   if (state.kind === 'up' || !isRequired) return { name: 'docker', ok: true }
   const cause = state.kind === 'down' ? state.reason : `no daemon at ${address}`

@@ -11,7 +11,7 @@ import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { availableCores, Cores } from '../exec/host/host.ts'
-import type { Runner } from '../exec/runner.ts'
+import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { ScaleHint } from '../lb/autoscale/hint.ts'
 import { describeScaleFinding, scaleHint } from '../lb/autoscale/hint.ts'
 import type { NodeFigures } from '../lb/autoscale/usage.ts'
@@ -53,7 +53,7 @@ type ScaleCluster = Pick<ClusterParts, 'store' | 'peers'>
 export function openScale(
   cluster: ScaleCluster,
   handlers: PeerHandlerRegistry,
-  runner: Pick<Runner, 'strain' | 'stats'>,
+  pool: Pick<ManagedPool, 'strain' | 'stats'>,
   queueStrain: () => QueueStrain,
 ): Scale {
   const { store } = cluster
@@ -61,14 +61,14 @@ export function openScale(
   const cores = new Cores()
   const coreCount = availableCores()
   const localUsage = () => {
-    const { memoryMbUsed, memoryMbAvailable } = runner.stats()
+    const { memoryMbUsed, memoryMbAvailable } = pool.stats()
     const memoryMb = memoryMbUsed + memoryMbAvailable
     return { cores: coreCount, memoryMb, periods: history.periods }
   }
   handlers.register({ calls: usageMethod.serve(localUsage) })
   const report = () => reportFrom(cluster, localUsage)
   const sampleTimer = every(systemClock, 'sampling the load', sampleEveryMs, () =>
-    history.sample(withQueue(runner.strain(), queueStrain()), () => cores.shares()),
+    history.sample(withQueue(pool.strain(), queueStrain()), () => cores.shares()),
   )
   let known = idsOf(store)
   store.onNodes(() => {

@@ -2,7 +2,7 @@ import * as is from '../base/shape.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
-import type { Runner } from '../exec/runner.ts'
+import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { DiskSpace } from '../health/disk.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import type { NodeLoad } from '../wire/status.ts'
@@ -23,7 +23,7 @@ export interface ClusterUsage {
 
 export interface UsageDeps {
   readonly cluster: ClusterParts
-  readonly runner: Pick<Runner, 'stats' | 'knownSpecs'>
+  readonly pool: Pick<ManagedPool, 'stats' | 'knownSpecs'>
   readonly disk: DiskSpace
   readonly scale: Pick<Scale, 'cpu'>
 }
@@ -56,10 +56,10 @@ export function openUsage(deps: UsageDeps): () => Promise<ClusterUsage> {
   }
 }
 
-function localUsage({ cluster, runner, disk, scale }: UsageDeps): NodeUsage {
-  const { memoryMbUsed, memoryMbAvailable, waiting, fns } = runner.stats()
+function localUsage({ cluster, pool, disk, scale }: UsageDeps): NodeUsage {
+  const { memoryMbUsed, memoryMbAvailable, waiting, fns } = pool.stats()
   const used = new Map(fns.filter(fn => fn.idle + fn.paused + fn.busy > 0).map(fn => [fn.key, fn]))
-  const specs = runner.knownSpecs().filter(spec => used.has(spec.key))
+  const specs = pool.knownSpecs().filter(spec => used.has(spec.key))
   const warm = Array.from(
     Map.groupBy(specs, spec => spec.fnId),
     ([fnId, versions]) => {

@@ -120,7 +120,7 @@ export class LocalServices {
         version: one.id?.split('@')[1] ?? '',
         instances: history.report(exec.invocations.specOf(one).key, nowMs),
       })),
-      unanswered: exec.runner.unansweredRequestOf(spec.key),
+      unanswered: exec.runner.pool.unansweredRequestOf(spec.key),
       startWait: exec.starter
         .underWay()
         .find(one => one.spec.fnId === fnId && one.ageMs >= quietStartMs)?.reason,
@@ -133,7 +133,7 @@ export class LocalServices {
     const { cluster, exec } = this.#deps
     if (cluster.safeMode.isOn) return safeModeObstacle
     if (!exec.specs.isLocal(route)) return undefined
-    if (exec.runner.holdingOf(spec.key).roomMb >= spec.memoryMb) return undefined
+    if (exec.runner.pool.holdingOf(spec.key).roomMb >= spec.memoryMb) return undefined
     const quota = Number.isFinite(quotaMbOf(route.app)) ? " within the app's memory quota" : ''
     return `no node has memory for an instance${quota}`
   }

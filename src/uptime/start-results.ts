@@ -177,15 +177,15 @@ export class StartResults {
     const { ready, failed } = this.#last.get(fnId) ?? {}
     if (route === undefined || (isRepair && (ready || !failed))) return {}
     const oldKey = specs.of(route).key
-    const old = runner.holdingOf(oldKey)
+    const old = runner.pool.holdingOf(oldKey)
     const mayStayPrivate =
-      runner.tcpPortsOf(oldKey)?.speaksHttp === false && !refusesVisitors(route.fn)
+      runner.pool.tcpPortsOf(oldKey)?.speaksHttp === false && !refusesVisitors(route.fn)
     const isOldFailing = old.ready === 0 && old.hasFailed
     const base: Report = route.rollout
       ? { previous: isOldFailing ? 'failing' : 'other', mayStayPrivate }
       : {}
     const spec = specs.of(withoutRollout(route))
-    const holding = runner.holdingOf(spec.key)
+    const holding = runner.pool.holdingOf(spec.key)
     if (ready?.key === spec.key && (holding.ready > 0 || ready.atMs >= sinceMs))
       return {
         ...base,
@@ -201,7 +201,7 @@ export class StartResults {
     }
     if (route.rollout !== undefined) return base
     const isWaiting = this.#startOnHome(route, spec)
-    const { starting, hasFailed, roomMb } = runner.holdingOf(spec.key)
+    const { starting, hasFailed, roomMb } = runner.pool.holdingOf(spec.key)
     // After a failure, the pool pauses before the next start.
     return { isPending: isWaiting || starting > 0 || (hasFailed && roomMb >= spec.memoryMb) }
   }
@@ -221,7 +221,7 @@ export class StartResults {
 
   async #inspect({ fn }: FnRoute, { key }: FnSpec): Promise<ReadyReport> {
     const { runner, driver } = this.#exec
-    const tcp = runner.tcpPortsOf(key)
+    const tcp = runner.pool.tcpPortsOf(key)
     const servesHttp =
       !hasPrivatePorts(fn) || tcp?.speaksHttp === true || tcp?.refusesCalls === false
     return { isApp: servesHttp, database: await driver.records.findDatabase(key) }

@@ -46,7 +46,7 @@ test('a reverted version is used again, and keeps its instance', async () => {
     },
   })
   const spec = specOf(image)
-  runner.define(spec)
+  runner.pool.define(spec)
   const call = () =>
     new Promise<number | string>(resolve => {
       runner.call(spec, {
@@ -59,12 +59,12 @@ test('a reverted version is used again, and keeps its instance', async () => {
       })
     })
   const first = call()
-  runner.retire(spec.key)
-  runner.define(spec)
-  expect(runner.stats().fns[0]).toMatchObject({ key: spec.key, isRetired: false })
+  runner.pool.retire(spec.key)
+  runner.pool.define(spec)
+  expect(runner.pool.stats().fns[0]).toMatchObject({ key: spec.key, isRetired: false })
   expect([await first, await call(), await call(), starts]).toEqual([200, 200, 200, 1])
   await until(() => runner.sweeper.isResting, 'an idle runner rests')
-  runner.keep(spec.key, { keepsOne: false })
+  runner.pool.keep(spec.key, { keepsOne: false })
   expect(runner.sweeper.isResting).toBe(true)
   const next = call()
   expect([runner.sweeper.isResting, await next]).toEqual([false, 200])

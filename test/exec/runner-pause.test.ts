@@ -95,7 +95,7 @@ async function open(changes: Partial<FnSpec> = {}) {
     },
   })
   const spec = specOf(image, { pauseAfterMs: 100, ...changes })
-  runner.define(spec)
+  runner.pool.define(spec)
   const call = () =>
     new Promise<CallResult>(resolve => {
       runner.call(spec, {
@@ -135,7 +135,7 @@ describe('a paused process', () => {
         () => world.count('paused') === round && world.isAsleep(),
         'the instance is paused',
       )
-      expect(world.runner.stats().fns[0]).toMatchObject({ idle: 0, paused: 1 })
+      expect(world.runner.pool.stats().fns[0]).toMatchObject({ idle: 0, paused: 1 })
       expect((await world.call()).ok).toBe(true)
       expect(world.isAsleep()).toBe(false)
     }
@@ -157,9 +157,9 @@ describe('a paused process', () => {
     await until(() => world.count('paused') === 1, 'the instance is paused')
     process.kill(world.pids[0] ?? 0, 'SIGKILL')
     await until(() => world.count('paused') === 2, 'the second instance is paused')
-    world.runner.retire(world.spec.key)
+    world.runner.pool.retire(world.spec.key)
     await until(() => world.count('gone') === 2, 'both instances have exited')
-    world.runner.define(world.spec)
+    world.runner.pool.define(world.spec)
     await until(() => world.count('paused') === 3, 'the third instance is paused')
     await world.runner.drain(0)
     expect(world.pids.map(statOf)).toEqual(['', '', ''])
@@ -172,7 +172,7 @@ describe('a pause in progress', () => {
     await world.call()
     const { promise, resolve } = Promise.withResolvers<void>()
     world.freezer.until = promise
-    await until(() => world.runner.stats().fns[0]?.paused === 1, 'the pause has started')
+    await until(() => world.runner.pool.stats().fns[0]?.paused === 1, 'the pause has started')
     const response = world.call()
     expect(world.isAsleep()).toBe(false)
     resolve()
@@ -186,7 +186,7 @@ describe('a pause in progress', () => {
     const { promise, resolve } = Promise.withResolvers<void>()
     world.freezer.until = promise
     world.freezer.fails = 'pause'
-    await until(() => world.runner.stats().fns[0]?.paused === 1, 'the pause has started')
+    await until(() => world.runner.pool.stats().fns[0]?.paused === 1, 'the pause has started')
     const response = world.call()
     resolve()
     expect((await response).ok).toBe(true)
@@ -200,10 +200,10 @@ describe('a pause in progress', () => {
     await world.call()
     const { promise, resolve } = Promise.withResolvers<void>()
     world.freezer.until = promise
-    await until(() => world.runner.stats().fns[0]?.paused === 1, 'the pause has started')
-    world.runner.retire(world.spec.key)
+    await until(() => world.runner.pool.stats().fns[0]?.paused === 1, 'the pause has started')
+    world.runner.pool.retire(world.spec.key)
     resolve()
     await until(() => world.count('gone') === 1, 'the instance has exited')
-    expect(world.runner.stats().fns).toEqual([])
+    expect(world.runner.pool.stats().fns).toEqual([])
   })
 })

@@ -144,6 +144,7 @@ export class TestNode implements AsyncDisposable {
     })
     const invocations = new Invocations({
       runner: this.runner,
+      pool: this.runner.pool,
       specOf: ({ fn }) =>
         specOf(fn.image, { key: `${fn.id} ${fn.updatedMs}`, fnId: fn.id, concurrency }),
     })

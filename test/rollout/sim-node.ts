@@ -58,9 +58,10 @@ export class SimNode {
     this.pool = new Pool({ memoryMbMax: memoryMb, startsMax: 2, cpus: 1, ...queue })
     const specs = specsOf(db)
     this.workers = new SimWorkers(world, this, specs)
-    const runner = this.#runner()
+    const pool = this.#managedPool()
     this.#invocations = new Invocations({
-      runner: runner as never,
+      runner: {} as never,
+      pool: pool as never,
       specOf: route => {
         const spec = specs.of(
           route.rollout?.steps[id] === 'replace' ? withoutRollout(route) : route,
@@ -72,7 +73,7 @@ export class SimNode {
     })
     this.standbys = new Standbys({
       nodeId: id,
-      runner,
+      pool,
       oldKeyOf: route => specs.of(route).key,
       servingSpecOf: route => this.servingSpecOf(route),
       loadSpec: async route => {
@@ -125,7 +126,7 @@ export class SimNode {
     if (typeof slot === 'number') this.#runCall(slot)
   }
 
-  #runner(): StandbyDeps['runner'] {
+  #managedPool(): StandbyDeps['pool'] {
     const { pool } = this
     return {
       define: spec => {

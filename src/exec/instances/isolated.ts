@@ -13,11 +13,11 @@ export function isolatedKey(key: string): string {
 }
 
 export class IsolatedSpecs {
-  readonly #runner: SpecOwner
+  readonly #pool: SpecOwner
   readonly #keys = new Set<string>()
 
-  constructor(runner: SpecOwner) {
-    this.#runner = runner
+  constructor(pool: SpecOwner) {
+    this.#pool = pool
   }
 
   /** Defines the isolated variant of a spec. It lasts while it has calls. */
@@ -26,16 +26,16 @@ export class IsolatedSpecs {
     const single = { concurrency: 1, mayOverbook: false, instancesMin: 0 }
     const spec = { ...shared, ...single, key, isIsolated: true }
     this.#keys.add(key)
-    this.#runner.define(spec)
+    this.#pool.define(spec)
     return spec
   }
 
   sweep(): void {
     for (const key of this.#keys) {
-      const load = this.#runner.loadOf(key)
+      const load = this.#pool.loadOf(key)
       if (load !== undefined && load.running + load.waiting > 0) continue
       this.#keys.delete(key)
-      this.#runner.retire(key)
+      this.#pool.retire(key)
     }
   }
 }

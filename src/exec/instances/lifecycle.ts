@@ -1,4 +1,4 @@
-/** Starts, pauses, resumes and stops instances for the runner, and reports back to the pool. */
+/** Starts, pauses, resumes and stops instances, and reports back to the pool. */
 
 import { assert, FndError } from '../../base/errors.ts'
 import { asFndError, contain, reportFault, type Unit } from '../../base/faults.ts'
@@ -41,7 +41,7 @@ export interface LifecycleOptions extends ExchangeLimits {
 }
 
 export interface LifecycleOwner {
-  readonly memory: Pick<NodeMemory, 'follow' | 'roomForStopsMb'>
+  memory(): Pick<NodeMemory, 'follow' | 'roomForStopsMb'>
   /** Runs an operation of the pool, and then its effects. Does not throw. */
   changePool(change: () => void, spec?: FnSpec): void
   /** Whether a call of the spec that has arrived after this time waits for a slot. */
@@ -108,7 +108,7 @@ export class InstanceLifecycle {
     }
     this.running.set(id, running)
     this.#emit(running, { kind: 'starting' })
-    const memory = spec.isService ? this.#owner.memory.follow(id, spec) : undefined
+    const memory = spec.isService ? this.#owner.memory().follow(id, spec) : undefined
     const started = await this.#startOrTake(running, memory, kept)
     const nowMs = this.#now()
     const isAborted = running.starting.signal.aborted
@@ -266,7 +266,7 @@ export class InstanceLifecycle {
     const { headBytesMax, bodyBytesMax, starter } = this.#options
     let instance = kept
     try {
-      await this.stops.makeWayFor(spec, this.#owner.memory.roomForStopsMb)
+      await this.stops.makeWayFor(spec, this.#owner.memory().roomForStopsMb)
       instance = await (kept
         ? starter.takeOver(requestOf(running), kept)
         : this.#startNew(running, memory))

@@ -221,7 +221,7 @@ export class DirectPaths implements Disposable {
     const own = [...app.servers].filter(([, { spec }]) => spec.fnId === route.fn.id)
     // Asking for the spec of a service that does not run here would define it.
     if (own.length === 0) return []
-    return runner.allTcpPortsOf(invocations.specOf(route).key).map(tcp => {
+    return runner.pool.allTcpPortsOf(invocations.specOf(route).key).map(tcp => {
       const found = own.findLast(([{ address }]) => address === tcp.boundAddressOf(1)?.host)
       if (found?.[1].hasBeenReady === false) this.#followStop(app, ...found, tcp)
       return found?.[0]
@@ -236,7 +236,7 @@ export class DirectPaths implements Disposable {
       contain(unit, () => this.update(appId))
       // A primary that stops sends its last changes to the other members, and hands over.
       if (replicaGroupOf(cluster.store.routes.fnById(fnId)?.fn.annotations) !== undefined) return
-      const pids = exec.runner.instancesOf(key).map(({ pid }) => pid)
+      const pids = exec.runner.pool.instancesOf(key).map(({ pid }) => pid)
       contain(unit, () => app.connections.finish(container, pids))
     })
   }

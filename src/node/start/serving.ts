@@ -43,7 +43,7 @@ export function openApi(opening: AsyncDisposableStack, node: Reporting): Api {
     adminPorts,
     callers,
     rateLimits,
-    usage: openUsage({ cluster, runner: exec.runner, disk: status.disk, scale }),
+    usage: openUsage({ cluster, pool: exec.runner.pool, disk: status.disk, scale }),
     loadOffsite: opening.use(openOffsite({ cluster, hold, log, metrics, lifecycle })).load,
     webhook: opening.use(openWebhook({ config, log, cluster, status, lifecycle })),
     certificates: tls?.certificates,

@@ -47,7 +47,7 @@ export function openDispatchers(
 ): Dispatchers {
   const { config, log, cluster, handlers, ids, metrics, monitoring } = node
   const { exec, balancing, catchUp, lifecycle, networks } = node
-  const commandGate = new CommandGate(cluster, exec.runner)
+  const commandGate = new CommandGate(cluster, exec.runner.pool)
   const scheduled = new ScheduledCommands({
     cluster,
     exec,
@@ -108,7 +108,7 @@ export function openDispatchers(
       isStopping: () => lifecycle.isDraining,
     }),
   )
-  const scale = opening.use(openScale(cluster, handlers, exec.runner, queue.strain))
+  const scale = opening.use(openScale(cluster, handlers, exec.runner.pool, queue.strain))
   return { ...node, commandGate, groups, scheduled, rollouts, access, hold, queue, scale }
 }
 

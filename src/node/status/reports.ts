@@ -111,7 +111,7 @@ function describeNode({
   redis,
 }: ReportDeps): Omit<WireStatus, 'cluster'> {
   const { runner, driver } = exec
-  const { memoryMbUsed, memoryMbAvailable, waiting, starting, fns } = runner.stats()
+  const { memoryMbUsed, memoryMbAvailable, waiting, starting, fns } = runner.pool.stats()
   const raft = store.status()
   const backupMs = store.state.lastBackupMs()
   const offsiteMs = store.state.offsite()?.report.savedMs ?? 0
@@ -153,9 +153,9 @@ export function metricSources(deps: {
   const { runner, driver, docker, invocations, output, syslog, instanceWatch } = exec
   return {
     pool: () => {
-      const stats = runner.stats()
+      const stats = runner.pool.stats()
       const countsOf = new Map(stats.fns.map(one => [one.key, one]))
-      const fns = runner.knownSpecs().map(spec => {
+      const fns = runner.pool.knownSpecs().map(spec => {
         const counts = countsOf.get(spec.key)
         return {
           appId: spec.appId,

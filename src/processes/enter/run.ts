@@ -22,7 +22,7 @@ export async function runInside(
   options: EnterOptions,
 ): Promise<StartedCommand> {
   using starting = new DisposableStack()
-  const touch = (): void => deps.exec.runner.touch(target.instanceId)
+  const touch = (): void => deps.exec.runner.pool.touch(target.instanceId)
   touch()
   starting.use(every(deps.cluster.clock, 'keeping an entered instance', touchMs, touch))
   const command = await target.enter(options)

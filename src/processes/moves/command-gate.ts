@@ -9,7 +9,7 @@ import { sleep } from '../../base/time/wait.ts'
 import { inBody } from '../../cluster/link/formats.ts'
 import { type GatherResult, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
-import type { ExecParts } from '../../exec/parts.ts'
+import type { ManagedPool } from '../../exec/managed-pool.ts'
 import type { Warning } from '../../model/health.ts'
 import { hasPrivatePorts } from '../../model/private-ports.ts'
 import {
@@ -41,15 +41,15 @@ const commandsMethod = new PeerMethod('commands.running', {
 
 export class CommandGate {
   readonly #cluster: ClusterParts
-  readonly #runner: Pick<ExecParts['runner'], 'runningSpecs'>
+  readonly #pool: Pick<ManagedPool, 'runningSpecs'>
   readonly #gather: (holds: Holds) => Promise<GatherResult<CommandReport>>
   readonly #running = new Set<RunningCommand>()
   readonly #holds = new Set<Holds>()
   readonly #waits = new Set<() => Warning[]>()
 
-  constructor(cluster: ClusterParts, runner: Pick<ExecParts['runner'], 'runningSpecs'>) {
+  constructor(cluster: ClusterParts, pool: Pick<ManagedPool, 'runningSpecs'>) {
     this.#cluster = cluster
-    this.#runner = runner
+    this.#pool = pool
     cluster.problems.add(() => [...this.#waits].flatMap(warnings => warnings()))
     this.#gather = commandsMethod.share(cluster, holds => {
       this.#holds.add(holds)
@@ -114,7 +114,7 @@ export class CommandGate {
   #servedApps(): string[] {
     const { state, store, nodeId } = this.#cluster
     const volumes = state.volumes().filter(({ home }) => home === nodeId)
-    const routes = this.#runner
+    const routes = this.#pool
       .runningSpecs()
       .flatMap(({ fnId }) => store.routes.fnById(fnId) ?? [])
     return [

@@ -50,7 +50,7 @@ export function reserveForCommand(
   if (reservation !== undefined) return reservation
   const quotaMb = quotaMbOf(app)
   if ((memory.room().quotaMb[app.id] ?? quotaMb) < fn.memoryMb) {
-    const isServing = spec.isService && exec.runner.holdingOf(spec.key).ready > 0
+    const isServing = spec.isService && exec.runner.pool.holdingOf(spec.key).ready > 0
     const beside = isServing ? ', beside the instance that serves' : ''
     return refuse(
       `it needs ${fn.memoryMb} MiB free within the app's memory quota of ${quotaMb} MiB${beside}`,

@@ -43,6 +43,8 @@ function world({ heldMax = 10, waitMs = 60_000, instancesMin = 0 }: Limits = {})
     runner: {
       call: spec => void runnerCalls.push(`call ${spec.key}`),
       refuse: (_spec, _request, error) => void runnerCalls.push(`refuse ${error.code}`),
+    },
+    pool: {
       define: spec => void runnerCalls.push(`define ${spec.key}`),
       needMbOf: spec => spec.memoryMb,
       loadOf: () => undefined,

@@ -110,7 +110,7 @@ function open(command: readonly string[], overrides: Partial<FnSpec>) {
   })
   runners.push(runner)
   const spec = specOf('img', overrides)
-  runner.define(spec)
+  runner.pool.define(spec)
   const call = (
     text: string,
     path = '/t/demo/about',
@@ -182,7 +182,7 @@ describe('hot', () => {
   test('output between calls stops the instance before the next call', async () => {
     const { call, driver, runner } = open(fixture('http'), { format: 'http' })
     expect(await textOf(await call('a', '/t/demo/late'))).toBe('a')
-    await until(() => runner.instancesOf('key').length === 0, 'the instance is gone')
+    await until(() => runner.pool.instancesOf('key').length === 0, 'the instance is gone')
     expect(await textOf(await call('b', '/t/demo/echo'))).toBe('b')
     expect(driver.started).toBe(2)
   })

@@ -115,7 +115,7 @@ describe.each([
     const { engine } = node
     const container = new Container({ engine, id, instanceId: id, output: new Collector(), stdout })
     await container.start()
-    const stdin = stdinOf(container.stdin)
+    const stdin = stdinOf(container.streams.stdin)
     await stdin.write(Buffer.from('rows'))
     stdin.end()
     expect(await new Response(stdout.stdout).text()).toBe('rows')
@@ -137,7 +137,7 @@ describe.each([
     await container.start()
     // Blocks like a busy server, so that the write precedes the read of the output.
     Bun.sleepSync(1500)
-    await Promise.allSettled([stdinOf(container.stdin).write(Buffer.from('unread'))])
+    await Promise.allSettled([stdinOf(container.streams.stdin).write(Buffer.from('unread'))])
     expect(await new Response(stdout.stdout).text()).toBe('ran\n')
     await container.removed
   })
