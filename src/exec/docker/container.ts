@@ -1,38 +1,34 @@
 /**
- * One container from its creation to its removal. Its output is read from the stream that is
- * attached before it starts, so none is missed and none is written to disk. When the stream closes,
- * the container is inspected to learn whether it or the daemon exited. A container that outlives
- * its daemon keeps serving calls through its socket, and is attached to again.
+ * The life cycle of one container: its start, pauses, stop and removal. Its input and output belong
+ * to container-streams.ts, which also notices when the container exits.
  */
-// biome-ignore-all lint/style/noExcessiveLinesPerFile: its start, stop and removal share one state
 
-import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
 import { systemClock } from '../../base/time/clock.ts'
 import { resolvesWithin, withTimeout } from '../../base/time/wait.ts'
-import type { Exit, OutputSink } from '../driver.ts'
+import type { Exit } from '../driver.ts'
 import { signalName } from '../process/child.ts'
 import type { HeldFiles } from '../service/held-files.ts'
 import { CgroupFreezer } from './cgroup-freezer.ts'
 import type { ServicePlan } from './container-spec.ts'
+import {
+  ContainerStreams,
+  downPollMs,
+  type ExitCheck,
+  type StreamOptions,
+} from './container-streams.ts'
 import { DockerError, type Engine } from './engine.ts'
 import { isOperational, isUnavailable, reachesDaemon } from './failures.ts'
-import { Frames, terminalOutput } from './frames.ts'
 import { Freezer, type FreezerTarget } from './freezer.ts'
 import { holdContainerFiles } from './held-files.ts'
 import { findEffectiveSignal } from './service/process-one.ts'
 import { hasExitedOnHost, type ShellTarget, signalFromHost, stopBehindShell } from './signals.ts'
-import type { ContainerStdio } from './stdio/container-stdio.ts'
 import { isInContainer } from './usage.ts'
 
-export interface ContainerOptions {
+export interface ContainerOptions extends StreamOptions {
   readonly engine: Engine
-  readonly instanceId: string
   /** Docker's container id. */
   readonly id: string
-  readonly output: OutputSink
-  /** Receives stdout instead of `output`, for the stdio formats; there is a stdin then. */
-  readonly stdout: ContainerStdio | undefined
   readonly service?: Pick<ServicePlan, 'stopSignal' | 'input' | 'hasTerminal'> | undefined
   /** The creation time of a container that an earlier process of fnd has created. */
   readonly createdMs?: number
@@ -52,16 +48,10 @@ interface State {
   readonly Error: string
 }
 
-const tailBytesMax = 2048
 /** Exit codes above this encode the signal that killed the process, as in tini and shells. */
 const signalBase = 128
 const sigkill = 9
 const removeTimeoutMs = 20_000
-/** The daemon may report an exit only a moment after the stream has closed. */
-const settlePolls = 60
-const attachAgainMs = 1000
-/** The poll interval while the daemon is down, when a poll costs no request. */
-const downPollMs = 200
 const requestTimeoutMs = 5000
 const exitStatusWaitMs = 500
 const killTimeoutMs = 5000
@@ -69,10 +59,10 @@ const killTimeoutMs = 5000
 const hostKillAfterMs = 1000
 const oomSettleMs = 50
 const oomSettlePolls = 10
-const decoder = new TextDecoder()
 
 export class Container {
   readonly id: string
+  readonly streams: ContainerStreams
   /**
    * Settles when the container is removed, is unknown to the daemon, or has stopped while `isHeld`.
    * Never rejects.
@@ -86,16 +76,12 @@ export class Container {
   wasAskedToStop = false
   readonly #options: ContainerOptions
   readonly #settle: (exit: Exit) => void
-  #stream: Socket | undefined
-  #stdin: Socket | undefined
-  #tail = ''
   #exit: Exit | undefined
   #removing: Promise<void> | undefined
   #isKilled = false
   #hasStarted = false
   readonly #freezer: Freezer
   #isDetached = false
-  #hasServed = false
   #pid: number | undefined
   #holds = 0
   #isLeftRunning = false
@@ -120,16 +106,18 @@ export class Container {
       remove: () => this.remove(),
     }
     this.#freezer = new Freezer(target, !options.alwaysStopsGracefully)
+    this.streams = new ContainerStreams(options, {
+      request: act => this.#request(act),
+      hasStarted: () => this.#hasStarted,
+      isRemoving: () => this.#removing !== undefined,
+      checkExit: () => this.#checkExit(),
+      remove: () => this.remove(),
+    })
   }
 
   /** Whether an earlier process of fnd has started the container. */
   get isAdopted(): boolean {
     return this.#options.createdMs !== undefined
-  }
-
-  /** The last bytes of its stderr and stdout, for the error of a failed start. */
-  get tail(): string {
-    return this.#tail.trim()
   }
 
   /** Set once the container has exited or was removed. */
@@ -147,14 +135,10 @@ export class Container {
     return this.#exit === undefined ? this.#pid : undefined
   }
 
-  get stdin(): Socket | undefined {
-    return this.#stdin
-  }
-
   /** Rejects with `FndError` or `DockerRefusal`; the caller must then remove the container. */
   async start(): Promise<void> {
-    await this.#attach()
-    if (this.#options.stdout ?? this.#options.service?.input) await this.#attachStdin()
+    await this.streams.attach()
+    if (this.#options.stdout ?? this.#options.service?.input) await this.streams.attachStdin()
     await this.#request(handle => handle.start())
     this.#hasStarted = true
   }
@@ -164,11 +148,9 @@ export class Container {
     this.#hasStarted = true
     this.#freezer.isPaused = isPaused
     if (isPaused) await this.fetchPid().then(() => this.resume())
-    await this.#attach()
+    await this.streams.attach()
     // The stream of a container that has just exited would stay open.
-    const state = await this.#stateNow()
-    if (state === 'gone') await this.#onMissing()
-    else if (state !== 'unknown' && !state.Running) await this.#onExit(state)
+    await this.#checkExit()
   }
 
   /**
@@ -187,9 +169,7 @@ export class Container {
   async detach(): Promise<void> {
     if (this.#freezer.isPaused) await this.requestIfRunning(handle => handle.unpause())
     this.#isDetached = true
-    const stream = this.#stream
-    this.#stream = undefined
-    stream?.destroy()
+    this.streams.detach()
   }
 
   /**
@@ -292,7 +272,7 @@ export class Container {
       pid: this.pid,
       request: act => this.#freezer.lock.run(() => this.#request(act, killTimeoutMs)),
       hasEnded: () => this.#hasEnded,
-      note: line => void this.#deliver('stderr', Buffer.from(line)),
+      note: line => void this.streams.deliver('stderr', Buffer.from(line)),
     }
     return stopBehindShell(target, signal, graceMs)
   }
@@ -342,8 +322,7 @@ export class Container {
   }
 
   #release(): void {
-    this.#stream?.destroy()
-    this.#stdin?.destroy()
+    this.streams.close()
     // A container that never ran has no output: another may be started in its place.
     if (this.#hasStarted) this.#options.stdout?.end()
     this.#setExit({ code: null, signal: 'SIGKILL', outOfMemory: false })
@@ -397,93 +376,14 @@ export class Container {
     }
   }
 
-  async #openStream(streams: { stdin: boolean; stdout: boolean; stderr: boolean }) {
-    const options = { ...streams, stream: true, hijack: true }
-    return (await this.#request(handle => handle.attach(options))) as unknown as Socket
-  }
-
-  /**
-   * Input has a connection of its own. A write to a program that has exited fails, and that closes
-   * the connection together with any output that was not read yet.
-   */
-  async #attachStdin(): Promise<void> {
-    const stream = await this.#openStream({ stdin: true, stdout: false, stderr: false })
-    if (this.#removing !== undefined) return void stream.destroy()
-    // The writer gets the error too.
-    this.#stdin = stream.on('error', () => undefined).resume()
-  }
-
-  async #attach(): Promise<void> {
-    const stream = await this.#openStream({ stdin: false, stdout: true, stderr: true })
-    if (this.#removing !== undefined) return void stream.destroy()
-    this.#stream = stream
-    const frames = this.#options.service?.hasTerminal ? terminalOutput : new Frames()
-    const waits: Promise<void>[] = []
-    const deliver = (name: 'stdout' | 'stderr', piece: Uint8Array) => {
-      const wait = this.#deliver(name, piece)
-      if (wait !== undefined) waits.push(wait)
-    }
-    stream.on('data', (chunk: Buffer) => {
-      // The output of a terminal has no frames.
-      if (this.#options.service?.input === 'terminal') deliver('stdout', chunk)
-      else frames.push(chunk, deliver)
-      if (waits.length === 0) return
-      stream.pause()
-      void Promise.all(waits.splice(0)).then(() => stream.resume())
-    })
-    // An error is followed by `close`, which handles it.
-    stream.on('error', () => undefined)
-    stream.on('close', () => void this.#onStreamClosed(stream))
-    stream.on('end', () => void this.#onStreamClosed(stream))
-  }
-
-  #deliver(name: 'stdout' | 'stderr', piece: Uint8Array): Promise<void> | undefined {
-    const { output, stdout, instanceId } = this.#options
-    if (name === 'stdout' && stdout !== undefined) return stdout.receive(piece)
-    if (!this.#hasServed) {
-      this.#tail = (this.#tail + decoder.decode(piece)).slice(-tailBytesMax)
-    }
-    return output.output(instanceId, name, piece) ?? undefined
-  }
-
-  /** Stops keeping `tail`, which is only needed for a failed start. */
-  markServing(): void {
-    this.#hasServed = true
-    this.#tail = ''
-  }
-
-  /** Finds out why the stream closed. */
-  async #onStreamClosed(stream: Socket): Promise<void> {
-    if (this.#stream !== stream || this.#removing !== undefined) return
-    this.#stream = undefined
-    stream.destroy()
-    if (this.#hasStarted) this.#options.stdout?.end()
-    let wasDown = false
-    for (let polls = 0; this.#removing === undefined; polls += 1) {
-      const state = await this.#stateNow()
-      if (state === 'gone') return this.#onMissing()
-      if (state !== 'unknown' && !state.Running && this.#hasStarted) return this.#onExit(state)
-      const isSettled = wasDown || polls >= settlePolls
-      if (state !== 'unknown' && isSettled) return this.#attachAgain(wasDown ? 0 : attachAgainMs)
-      wasDown = state === 'unknown'
-      await Bun.sleep(wasDown ? downPollMs : Math.min(50, polls + 1))
-    }
-  }
-
-  async #attachAgain(delayMs: number): Promise<void> {
-    // A lost part of a response cannot be recovered.
-    if (this.#options.stdout !== undefined) return this.remove()
-    // A function may close its own output; then the stream closes again, and this repeats.
-    await Bun.sleep(delayMs)
-    if (this.#removing !== undefined) return
-    try {
-      await this.#attach()
-    } catch (cause) {
-      if (!isOperational(cause)) throw cause
-      const stream = { destroy: () => undefined } as unknown as Socket
-      this.#stream = stream
-      await this.#onStreamClosed(stream)
-    }
+  /** Asks the daemon whether the container has exited, and if so records that and removes it. */
+  async #checkExit(): Promise<ExitCheck> {
+    const state = await this.#stateNow()
+    if (state === 'unknown') return 'unknown'
+    if (state === 'gone') await this.#onMissing()
+    else if (!state.Running && this.#hasStarted) await this.#onExit(state)
+    else return 'not-exited'
+    return 'exited'
   }
 
   async #stateNow(): Promise<State | 'gone' | 'unknown'> {

@@ -274,7 +274,7 @@ export class DockerDriver implements Driver {
       const pid = container.fetchPid()
       const socket = await waitForSocket({ container, dirFd, deadlineMs, signal, engine })
       await pid
-      container.markServing()
+      container.streams.markServing()
       void container.removed.then(() => {
         closeSync(socket.fd)
         dir.remove()

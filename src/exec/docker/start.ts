@@ -22,7 +22,7 @@ export async function waitForSocket(wait: SocketWait): Promise<{ fd: number; pat
     const listener = findListener(dirFd)
     if (listener.kind === 'ready') return listener
     if (listener.kind === 'refused') throw new FndError('init-failed', { detail: listener.reason })
-    if (container.exit !== undefined) throw earlyExitError(container.exit, container.tail)
+    if (container.exit !== undefined) throw earlyExitError(container.exit, container.streams.tail)
     if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
     if (performance.now() >= deadlineMs) throw await timeoutError(wait)
     await Bun.sleep(polls < 500 ? 1 : 10)

@@ -27,7 +27,7 @@ export class ContainerCommand implements RunningCommand, MeasuredProcess {
   ) {
     this.container = container
     this.hostname = hostname
-    this.input = container.stdin && inputOf(container)
+    this.input = container.streams.stdin && inputOf(container)
     this.released = container.removed.then(exit =>
       this.#nodeMemory === undefined ? exit : { ...exit, nodeMemory: this.#nodeMemory },
     )
@@ -87,7 +87,7 @@ export class ContainerCommand implements RunningCommand, MeasuredProcess {
 }
 
 function inputOf(container: Container): CommandInput {
-  const stdin = stdinOf(container.stdin)
+  const stdin = stdinOf(container.streams.stdin)
   return {
     // A command that has closed its input is treated like one that does not read it.
     write: bytes => stdin.write(bytes).catch(() => undefined),

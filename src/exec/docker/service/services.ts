@@ -148,7 +148,7 @@ export class ContainerServices {
     }
     const request = { spec, instanceId: id, containerId: id, image: image.id, env, service, output }
     const { container, limits } = await this.#launch(request)
-    container.markServing()
+    container.streams.markServing()
     try {
       const layout = await findLayout(engine, container)
       if (type === 'web' && layout !== undefined && layout.hostname === undefined)

@@ -40,14 +40,14 @@ export async function startPersistentInstance(options: StdioInstanceOptions): Pr
   let bridge: Bridge
   try {
     await container.fetchPid()
-    const streams = { stdin: stdinOf(container.stdin), stdout: stdio.stdout }
+    const streams = { stdin: stdinOf(container.streams.stdin), stdout: stdio.stdout }
     const target = { kind: 'hot', stdio: streams, exited: container.exited } as const
     bridge = new Bridge(spec, options.limits, target)
   } catch (cause) {
     await container.remove()
     throw cause
   }
-  container.markServing()
+  container.streams.markServing()
   void bridge.broken.then(() => container.stop(bridgeGraceMs))
   const exited = container.removed.finally(() => bridge.dispose())
   return {
@@ -81,7 +81,7 @@ export function startPerCallInstance(options: StdioInstanceOptions): Instance {
     void container.removed.then(() => running.delete(container))
     if (signal.aborted) void container.remove()
     else signal.addEventListener('abort', () => void container.remove(), { once: true })
-    return { stdin: stdinOf(container.stdin), stdout: stdio.stdout, exited: container.exited }
+    return { stdin: stdinOf(container.streams.stdin), stdout: stdio.stdout, exited: container.exited }
   }
   const bridge = new Bridge(spec, options.limits, { kind: 'cold', oneShot: { run } })
   const stopped = Promise.withResolvers<Exit>()

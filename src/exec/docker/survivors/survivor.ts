@@ -89,7 +89,7 @@ export class Survivor {
       // The label does not say whether the container holds state.
       alwaysStopsGracefully: true,
     })
-    this.container.markServing()
+    this.container.streams.markServing()
     void this.container.removed.then(async () => (await this.#log.promise)?.[Symbol.dispose]())
   }
 
