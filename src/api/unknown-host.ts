@@ -22,7 +22,7 @@ export interface UnknownHostDeps {
 
 /** A function's host name has a dot and is not an IP address. */
 const namedUrl = /^https?:\/\/([^/:[]+\.[a-z][a-z\d-]*)\.?(?::\d+)?(\/[^?]*)/i
-/** These have to work without a majority. Calls by path catch up when their lookup fails. */
+/** Paths that must work without a majority. Calls by path catch up when their lookup fails. */
 const ownPaths = /^\/(?:(?:healthz|readyz|metrics|version|stats)$|(?:fnd|invoke|t|r|1\/lb)\/)/
 
 export function withHostCatchUp(deps: UnknownHostDeps, router: Fetch): Fetch {

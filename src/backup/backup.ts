@@ -76,7 +76,7 @@ type Collector = BackupSources & VolumeSources
 /** An earlier backup at the same destination. */
 interface EarlierBackup {
   readonly head: BackupHead
-  /** Its snapshots, by the id of their volume. */
+  /** The backup's snapshots, by the id of their volume. */
   readonly volumes: Readonly<Record<string, StoredSnapshot>>
   /** The hashes of the files that are still there. Parts with these hashes must not be read. */
   readonly intact: ReadonlySet<string>
@@ -87,7 +87,7 @@ interface CollectOptions extends Pick<VolumeSources, 'mayStopApps'> {
   readonly earlier?: EarlierBackup | undefined
 }
 
-/** Its parts can be read until it is disposed of. */
+/** A backup whose parts can be read until it is disposed of. */
 interface CollectedBackup extends BackupContents, AsyncDisposable {
   readonly volumes: EarlierBackup['volumes']
   readonly lacks: Pick<Backup, 'missing' | 'damaged' | 'gaps'>

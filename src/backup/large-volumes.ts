@@ -25,7 +25,7 @@ export function unpackLargeVolume(tx: Tx, dataDir: string, id: string): void {
   checkOut({ dir, packsDir, root: snapshot.root, isDurable: false, consumes })
   sealCheckout(dir)
   for (const hash of consumes) rmSync(join(packsDir, hash), { force: true })
-  // It describes the packs that are now gone.
+  // The catalog describes the packs that are now gone.
   rmSync(join(dir, 'catalog.db'))
   syncFileSystem(dir)
 }

@@ -76,7 +76,7 @@ function atRest(volume: Volume): Volume {
   return { ...volume, phase: 'open', lease: 'off', move: undefined, isSaved: undefined }
 }
 
-/** It is later than the row's epoch if this node's log lacks a move or a restore. */
+/** The epoch on disk is later than the row's if this node's log lacks a move or a restore. */
 function currentEpochIn(dataDir: string, { id, epoch }: Volume): number | undefined {
   const dir = join(dataDir, 'volumes', id)
   const epochs = (existsSync(dir) ? readdirSync(dir) : [])

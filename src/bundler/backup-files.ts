@@ -11,7 +11,10 @@ const tarBlockBytes = 512
 /** Without its line ending. */
 const keyBytes = offsiteKeyPrefix.length + 64
 
-/** They can have any name, so the content decides. The size spares most files from being read. */
+/**
+ * Backups and keys can have any name, so the content decides. The size spares most files from being
+ * read.
+ */
 export function isBackupOrItsKey(path: string): boolean {
   try {
     const { size } = statSync(path)

@@ -58,7 +58,7 @@ function* entriesBelow(
 ): Generator<[string, Dirent]> {
   const dir = join(top, prefix)
   for (const entry of readableEntriesOf(dir).sort((a, b) => (a.name < b.name ? -1 : 1))) {
-    // These change without any edit, and differ between two clones of one commit.
+    // These directories change without any edit, and differ between two clones of one commit.
     if (isVersionControl(entry.name) || isDataDir(join(dir, entry.name))) continue
     const path = prefix + entry.name
     const isIgnored = rules.ignores(path)

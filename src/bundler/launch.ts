@@ -72,7 +72,10 @@ export function launchOf(entry: string, traced: Traced, hasWranglerConfig: boole
   }
 }
 
-/** These cost time in every call. Packages count only in a project that is surely a Worker. */
+/**
+ * Finds the Cloudflare headers that the code uses, because handling them costs time in every call.
+ * Packages count only in a project that is surely a Worker.
+ */
 function cloudflareHeadersOf({ own, files }: Traced, hasWranglerConfig: boolean): Launch {
   const isPackaged = (path: string) => /\.[cm]?js$/.test(path) && !own.has(path)
   const packaged = hasWranglerConfig ? [...files.keys()].filter(isPackaged) : []

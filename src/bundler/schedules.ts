@@ -141,7 +141,7 @@ function netlifySchedule(file: string, cron: string, obstacle?: string): Declare
   return { name: 'netlify', file, fields: { cron, method: 'POST', platform: 'netlify' }, obstacle }
 }
 
-/** Those of netlify.toml, and those in the code of a site's functions that are not deployed. */
+/** The schedules in netlify.toml, and in the code of a site's functions that are not deployed. */
 function ofNetlify({ dir, entry }: Deployment): DeclaredSchedule[] {
   const { root = dir, config = {} } = findConfig(dir, 'netlify.toml') ?? {}
   const functions: Record<string, unknown> = Object(config.functions)

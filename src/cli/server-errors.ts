@@ -28,7 +28,9 @@ const hints: ReadonlyMap<unknown, string> = new Map<ErrorCode, string>([
   ['fn-timeout-range', 'a queued call may run longer: --async-timeout'],
 ])
 
-/** It must not suggest the token's own app, which may be production when staging was meant. */
+/**
+ * The hint must not suggest the token's own app, which may be production when staging was meant.
+ */
 export const otherAppHint =
   'use a token for that app; an admin can create one with: fnd tokens create <name> --role deploy --app <app>'
 

@@ -8,7 +8,9 @@ import { Callers } from './forwarded.ts'
 import type { GatewayDeps } from './invoke.ts'
 import { planAdmittedCall, respondToTrigger } from './triggers.ts'
 
-/** It checks no credential, so only the app's own instances may be able to reach its port. */
+/**
+ * The handler checks no credential, so only the app's own instances may be able to reach its port.
+ */
 export function serviceHandler(
   gateway: GatewayDeps,
   findService: () => FnRoute | undefined,

@@ -22,14 +22,14 @@ interface Range {
   readonly stepMs: number
 }
 
-/** Its result has a row for each step with figures, keyed by the step's start. */
+/** A query whose result has a row for each step with figures, keyed by the step's start. */
 export interface SeriesQuery extends Range {
   readonly kind: 'series'
   /** The id of a function or an app, or `everything`. */
   readonly subject: string
 }
 
-/** Its result has a row for each function with figures, keyed by its id. */
+/** A query whose result has a row for each function with figures, keyed by the function's id. */
 export interface FunctionsQuery extends Range {
   readonly kind: 'functions'
   readonly appId: string | undefined

@@ -4,10 +4,10 @@ import { type Figures, percentileMs } from './figures.ts'
 
 export interface Activity {
   readonly figures: Figures
-  /** Those of its errors that came from versions which no longer get calls. */
+  /** The number of errors that came from versions which no longer get calls. */
   readonly withdrawnErrors: number
   readonly backlog: Backlog
-  /** Its queued calls that are running now. */
+  /** The number of queued calls that are running now. */
   readonly running: number
   readonly isPaused: boolean
 }

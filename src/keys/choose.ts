@@ -5,7 +5,7 @@ export interface KeyCopy {
   readonly id: string
   /** How many of some stored values it decrypts. */
   readonly opens: number
-  /** Its node uses it, and has compared it with a majority. */
+  /** The node that has this copy uses it, and has compared it with a majority. */
   readonly isConfirmed: boolean
 }
 

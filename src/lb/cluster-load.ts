@@ -21,7 +21,7 @@ import {
 import { distanceOf, hashOf } from './rendezvous.ts'
 
 export interface FnFootprint {
-  /** It is a static site, and this node has its files. */
+  /** The function is a static site, and this node has its files. */
   readonly isStatic?: true
   readonly id: string
   /** Present if the app has a memory quota. */

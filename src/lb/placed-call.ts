@@ -101,7 +101,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
   respondedMs = 0
   /** Nodes that refused it. */
   readonly tried: number[] = []
-  /** Those of them that only lacked the newest change. */
+  /** The nodes in `tried` that only lacked the newest change. */
   #lagging: number[] | undefined
   decision: Decision | undefined
   /** The node that has the call; 0 for none. */
@@ -121,7 +121,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
   #isCallerGone = false
   #hasStartedLocally = false
   #isOver = false
-  /** Its request has taken the response or the error. */
+  /** The caller's request has taken the response or the error. */
   #isAnswered = false
   /** No attempt on another node is counted. */
   #isSettled = true

@@ -90,7 +90,7 @@ export interface CallHistory {
   /** How long the call has waited, on a node or in the durable queue. */
   readonly waitedMs?: number | undefined
   readonly hasMoved?: boolean
-  /** It is a queued call, and this node finishes those that it has within a moment. */
+  /** The call is a queued one, and this node finishes its queued calls within a moment. */
   readonly isInShortBatch?: boolean
 }
 

@@ -10,7 +10,7 @@ type StoredLine = Pick<KeptLine, 'timeMs' | 'text'>
 const skewMs = 2000
 const everything = { after: 0, before: Number.MAX_SAFE_INTEGER }
 
-/** Those of `kept` that came after the `stored` lines. Both lists begin with the oldest. */
+/** The lines of `kept` that came after the `stored` lines. Both lists begin with the oldest. */
 export function missedLinesOf(
   kept: readonly KeptLine[],
   stored: readonly StoredLine[],

@@ -72,7 +72,7 @@ export interface ExecNodeDeps {
   readonly redis: Pick<RedisNode, 'connect'>
   readonly ports: Pick<LazyPorts, 'connect' | 'finishRequests'>
   readonly volumes: LazyVolumes
-  /** These three are not called before the node has been built. */
+  /** This function and the next two are not called before the node has been built. */
   readonly networks: () => Pick<AppNetworks, 'connect' | 'planNames'>
   readonly balancer: () => Balancer
   readonly lifecycle: () => Pick<NodeLifecycle, 'isStopping' | 'isUpgrading'>

@@ -7,7 +7,7 @@ import { connectionOptionsOf } from './listener.ts'
 
 export interface NetworksDeps extends Omit<AppNetworksDeps, 'listenHttp'> {
   readonly accessLog: AccessLog | undefined
-  /** It is not called before the node has been built. */
+  /** The handler is not called before the node has been built. */
   readonly serviceHandler: Handlers['service']
 }
 

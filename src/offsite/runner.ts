@@ -38,7 +38,7 @@ const ownerCheckMs = 300_000
 /** Without it, a run would just miss the check at which it is due, and wait for the next. */
 const earlyMs = 1000
 const shareRetryMs = 3_600_000
-/** These bound the row. */
+/** These limits bound the size of the stored report. */
 const damagedMax = 2000
 const gapsMax = 20
 

@@ -7,7 +7,7 @@ import { parseObject } from './bucket/names.ts'
 
 export interface Share {
   readonly from: number
-  /** It is above 1 where the share wraps around. */
+  /** The end is above 1 where the share wraps around. */
   readonly to: number
 }
 

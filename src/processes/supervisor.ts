@@ -33,7 +33,7 @@ interface Supervised {
   version: string | undefined
   /** The function's version in the present or the last run, for the log. */
   versionNumber?: number | undefined
-  /** Those of its version. */
+  /** The crashes of the process's version. */
   crashes: CrashTracker
   restarts: RestartTracker
   /** The present run has lasted long enough for a rollout. */

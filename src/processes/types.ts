@@ -32,7 +32,7 @@ export type RunReleases = (
 export interface RunningRelease {
   readonly fn: string
   readonly node: number
-  /** It was told to stop, and has not yet. */
+  /** The command was told to stop, and has not stopped yet. */
   readonly isAborted: boolean
 }
 

@@ -101,7 +101,7 @@ export class Attempt implements CallRequest {
   /** 0 until it has a slot. */
   startedMs = 0
   isOver = false
-  /** Its call was cancelled, or its grant revoked. */
+  /** The call was cancelled, or the attempt's grant was revoked. */
   isAborted = false
   /** Set while it waits in the pool. */
   waiting: ActiveCall | undefined
@@ -145,7 +145,7 @@ export class Attempt implements CallRequest {
     return this.#call?.interruption ?? this.#commandInterruption
   }
 
-  /** Its whole wait, once it has started. */
+  /** The attempt's whole wait, once it has started. */
   get waitMs(): number {
     return Math.round(this.#call?.waitMs(0) ?? 0)
   }
@@ -277,7 +277,7 @@ export class Attempt implements CallRequest {
         this.#deps.onFinished(this, result)
       },
       error => {
-        // Its start has failed, so it has not begun.
+        // The command has failed to start, so the attempt has not begun.
         this.startedMs = 0
         this.fail(error)
       },

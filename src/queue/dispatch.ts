@@ -33,7 +33,10 @@ export interface Lease extends Grant, Owner {
   readonly readiness: Readiness | undefined
   /** The token is void. The lease stays until the log records that, to prevent a second grant. */
   isLost: boolean
-  /** Its result is not wanted. It keeps its slot and its key until the attempt has ended. */
+  /**
+   * The attempt's result is not wanted. The lease keeps its slot and its key until the attempt has
+   * ended.
+   */
   isAborted: boolean
 }
 
@@ -43,7 +46,7 @@ export interface LaneLimits {
   readonly hasOwnRunningMax?: boolean
   readonly startIntervalMs?: number | undefined
   readonly isPaused?: boolean
-  /** Its calls can only fail, so they do not wait for their time. */
+  /** The calls of a deleted function can only fail, so they do not wait until they are due. */
   readonly isDeleted?: boolean
   /** Workers outside fnd may take the calls behind the first `runningMax`. */
   readonly isOffered?: boolean
@@ -275,7 +278,7 @@ export class Dispatch {
     if (lease.isAborted) {
       lane.aborted.delete(lease)
       lane.cursor = ''
-      // It may have been redriven to another function meanwhile.
+      // The call may have been redriven to another function meanwhile.
       this.wake(this.#queue.call(lease.id)?.fnId ?? lease.fnId)
     } else if (how === 'returned') {
       lane.cursor = ''

@@ -17,7 +17,7 @@ export interface QueueLeaderDeps {
   readonly nodes: () => readonly number[]
   readonly consumer: (node: number) => ConsumerPort
   readonly appliedIndex: () => number
-  /** That of this node. */
+  /** The pressure on this node. */
   readonly pressure: () => number | undefined
   readonly record: (ends: readonly AttemptEnd[]) => Promise<unknown>
   readonly sweep: () => Promise<unknown>

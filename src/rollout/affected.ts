@@ -5,7 +5,7 @@ import { stoppedSetting } from '../model/services/stopped.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { FnChange } from '../store/state/transition.ts'
 
-/** It is also true if the command may have repaired a rollout, to try that again. */
+/** Also true if the command may have repaired a rollout, so that the rollout is tried again. */
 export function replacesInstances({ before, after, steps }: FnChange): boolean {
   if (before === undefined || after === undefined || isFinished(before.fn) || isFinished(after.fn))
     return false
@@ -23,7 +23,7 @@ function mayRepair(step: Command): boolean {
   return step.patch.config !== undefined || 'image' in step.patch
 }
 
-/** These start or stop processes without replacing any. */
+/** Settings that start or stop processes without replacing any. */
 const countSettings = [stoppedSetting, 'fnd.io/processes', 'fnd.io/always-on']
 
 /** Whether the function's state is the command's result, even if it replaces no instance. */

@@ -32,7 +32,7 @@ import type { ListStarts } from './waiting-starts.ts'
 
 export interface OrderDeps {
   readonly cluster: ClusterParts
-  /** These two are built after this part. */
+  /** `exec` and `balancer` are built after this part. */
   readonly exec: () => ExecParts
   readonly balancer: () => Pick<Balancer, 'explain'>
   readonly listStarts: ListStarts
@@ -48,14 +48,14 @@ interface LocalProcess {
 
 /** How far one awaited server must have come. */
 interface Demand {
-  /** Those of the client itself, and of the jobs and sleeping services between the two. */
+  /** The milestones that the client demands, and the jobs and sleeping services between the two. */
   readonly milestones: readonly Milestone[]
   /** The names of the server's own servers. */
   readonly upstream: readonly string[]
 }
 
 interface Servers {
-  /** They include the servers of those that do not keep running. */
+  /** The servers to wait for, including the servers of services that do not keep running. */
   readonly awaited: readonly FnRoute[]
   readonly declared: ReadonlySet<FnRoute>
   readonly demands: ReadonlyMap<FnRoute, Demand>
@@ -102,7 +102,7 @@ export class ServiceOrder implements StartOrder, Disposable {
     if (!spec.isService || exec.docker.driver.survivors.hasProcess(spec, process)) return undefined
     const { awaited, declared, demands, all } = this.#serversOf(spec, 'start')
     const startMsOf = (route: FnRoute) => startTimeoutMsOf(exec.invocations.specOf(route))
-    // They may have to start one after the other.
+    // The servers may have to start one after the other.
     const waitMsMax = all.reduce((sum, route) => sum + startMsOf(route), 0)
     const stageOf = (name: string) => starts.find(({ fn }) => fn === name)?.stage ?? 'starting'
     const isFarEnough = (route: FnRoute): boolean => {
@@ -281,7 +281,7 @@ export class ServiceOrder implements StartOrder, Disposable {
     try {
       return { name, annotations, config: this.#deps.variablesOf(spec) }
     } catch (cause) {
-      // Its start reports a secret that cannot be decrypted.
+      // The start of the service reports a secret that cannot be decrypted.
       ignoreOperational(cause)
       return { name, annotations, config: spec.env }
     }

@@ -21,7 +21,7 @@ const rootErrorsMethod = new PeerMethod('rollouts.root-errors', {
 
 export interface RootErrors {
   record(spec: FnSpec, status: number): void
-  /** Those of all nodes. */
+  /** Lists the errors that any node has recorded. */
   list(appId: string): Promise<RootError[]>
 }
 

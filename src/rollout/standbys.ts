@@ -45,7 +45,7 @@ export interface StandbyReport extends NodeReport {
   readonly id: string
   /** What the instance that failed has printed. */
   readonly output?: string
-  /** That instance has exited by itself, instead of being ended. */
+  /** The instance that failed has exited by itself, instead of being stopped. */
   readonly hasExited?: boolean
   /** The ready instances of the new version, even while its volume takes no calls. */
   readonly readyCount?: number | undefined
@@ -192,7 +192,7 @@ export class Standbys {
     const refusal = spec.volume && volumes?.refusalOf(spec.volume)
     // An instance whose files a full disk cannot take over must not be stopped.
     const isHopeless = old === 'serving' && refusal?.code === 'volume-full'
-    // Its starts do not even begin, so the pool has not seen the old version fail.
+    // Without Docker no start even begins, so the pool has not seen the old version fail.
     const lacksDocker = old === 'idle' && refusal?.code === 'docker-unavailable'
     if (awaitsVolume && !isHopeless) return { state: 'blocked', old: lacksDocker ? 'failing' : old }
     if (refusal)

@@ -11,7 +11,7 @@ export interface QueuedCall {
   readonly id: string
   readonly acceptedMs: number
   readonly attempt: number
-  /** It has a method and a path: it came through a trigger, or its schedule names them. */
+  /** The call has a method and a path: it came through a trigger, or its schedule names them. */
   readonly isHttp: boolean
   /** Undefined for an HTTP request, even if a schedule sent it. */
   readonly schedule: ScheduledStart | undefined

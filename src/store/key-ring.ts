@@ -8,7 +8,7 @@ export interface RingKey {
   readonly bytes: Buffer
   /** 0 for the cluster's first key. */
   readonly generation: number
-  /** It signs the URLs of what is created from this time on. */
+  /** The key signs the URLs of what is created from this time on. */
   readonly signsFromMs: number
 }
 

@@ -45,7 +45,7 @@ export async function openMachines(options: MachinesOptions): Promise<OpenMachin
       const isDroppable = canDropDamage(join(dataDir, 'store'), log)
       return `To go on, ${remedyOf({ isDroppable }, dataDir)}.`
     }
-    // That hint is for the log. No other member relies on these files.
+    // `recoveryHint` is for a damaged Raft log. No other member relies on these files.
     if (cause instanceof StartError) {
       throw new DamagedStateError(message.replace(recoveryHint, remedy), { cause })
     }

@@ -30,7 +30,7 @@ import { accountKeyOwner, keyOwner, type StoredCertificates } from './stored.ts'
 
 export interface AcmeIssuerDeps {
   readonly config: AcmeConfig
-  /** Its `propose` rejects unless this node is the leader. */
+  /** `state.propose` rejects unless this node is the leader. */
   readonly state: Pick<State, 'sealedAcmeKey' | 'propose'>
   readonly stored: StoredCertificates
   readonly secrets: SecretBox

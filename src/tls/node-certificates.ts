@@ -136,7 +136,7 @@ export class NodeCertificates {
     }
   }
 
-  /** Its hosts, and fnd's own name, which is in the URLs of its triggers. */
+  /** The function's hosts, and fnd's own name, which is in the URLs of the function's triggers. */
   #namesOf(fnId: string): string[] {
     const { routes, state } = this.#cluster.store
     const appId = routes.fnById(fnId)?.app.id

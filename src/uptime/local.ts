@@ -69,7 +69,10 @@ export class LocalServices {
     if (route && specs.of(route).key === specs.of({ app, fn }).key) this.#applyFailedTrial(route)
   }
 
-  /** Those that were deployed after a failed trial here, and have not started or changed since. */
+  /**
+   * The functions that were deployed after a failed trial here, and have not started or changed
+   * since.
+   */
   unstartedIds(): string[] {
     const { cluster, exec } = this.#deps
     return [...this.#unstartedKeys].flatMap(([fnId, key]) => {

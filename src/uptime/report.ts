@@ -28,7 +28,7 @@ const isInstanceReport = is.object({
   /** The time since an instance of any version last served. */
   endedAgeMs: is.optional(is.number),
   failedStarts: is.optional(isFailures),
-  /** Those of any version, since an instance was last ready. */
+  /** The failed starts of any version, since an instance was last ready. */
   anyFailedStarts: is.optional(isFailures),
   crashes: is.optional(isFailures),
   /** How long an instance of any version had run, if it has crashed recently. */

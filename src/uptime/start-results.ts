@@ -78,7 +78,7 @@ type ReadyReport = NonNullable<Report['ready']>
 const startResultMethod = new PeerMethod('service.start-result', {
   request: inHead(isQuestion),
   response: inBody(isReport),
-  // It includes the search for a database.
+  // The response may have to wait for the search for a database.
   timeoutMs: 5000,
 })
 

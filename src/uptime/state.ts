@@ -30,7 +30,7 @@ export interface Goal {
 export interface Facts {
   /** One for each node that may run the service. */
   readonly nodes: readonly Omit<ServiceReport, 'fnId'>[]
-  /** Those of the goal's type. */
+  /** The processes of the goal's type. */
   readonly processes: readonly ProcessReport[]
   readonly unplaced: readonly UnplacedProcess[]
   /** Set while its volume admits nothing. A busy one is expected back. */

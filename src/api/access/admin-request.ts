@@ -58,7 +58,7 @@ export interface AdminRequestDeps extends Owners, Stored {
   readonly discards?: Pick<DiscardReview, 'review' | 'databases'> | undefined
 }
 
-/** They throw `FndError` to refuse a change. */
+/** The rules for changes. The methods throw `FndError` to refuse a change. */
 export interface Rules {
   /** Adds the settings that the server derives from the state after the command. */
   complete(command: Command, all: readonly Transition[]): Command
@@ -139,7 +139,7 @@ export class AdminRequest {
   /** Throws `FndError` unless the object belongs to the caller's app. */
   requireOwn(reference: Reference): void {
     const target = targetOf(this.#deps, reference)
-    // It is not left to the handler, which may find the object a moment later.
+    // The handler must not decide this, because it may find the object a moment later.
     if (target === undefined) throw new FndError(notFoundCodes[reference.kind])
     if (this.sees(target.app)) return
     const described = { ...target, summary: '' }
@@ -275,7 +275,7 @@ export class AdminRequest {
     return this.#deps.state.propose({ type: 'deploy.record', deploy, ...(lockId && { lockId }) })
   }
 
-  /** It includes the client's build and upload, and the trial starts within this request. */
+  /** The age includes the client's build and upload, and the trial starts within this request. */
   deployAgeMs(): number {
     const beforeMs = Number(this.parts.request.headers.get(deployAgeHeader)) || 0
     return Math.floor(beforeMs + performance.now() - this.#startedMs)

@@ -64,7 +64,7 @@ export class TreeProofs {
     const key = `${app} ${hash}`
     const first: Proof = { stage: 'root', asked: new Map([[rootIdOf(hash), 0]]), indexBytes: 0 }
     const proof = this.#proofs.get(key) ?? first
-    // It is put back only after success, so a failed or concurrent request starts over.
+    // The proof is put back only after success, so a failed or concurrent request starts over.
     this.#proofs.delete(key)
     await this.#trees.receiveObjects(hash, verified(frames, proof), this.#limits)
     const trees = [...own].filter(one => this.#trees.has(one))

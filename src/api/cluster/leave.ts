@@ -14,7 +14,7 @@ export function leaveApi(
   const { cluster } = deps
   return {
     'POST /fnd/v1/leave': async ({ request, query }) => {
-      // Its volumes move first.
+      // The node's volumes move first, which can take long.
       holdConnection(request)
       const adminRequest = deps.guard.adminRequestOf(request)
       const node = (await cluster.nodes()).seenBy

@@ -126,7 +126,7 @@ export function nodesApi(deps: NodesApiDeps): RouteHandlers {
       await adminRequest.reviewEnding({ node: id })
       await waitBeforeMove(deps, request, { node: id }, force)
       const audit = adminRequest.audit({ summary: force ? 'forced' : '' })
-      // Its volumes move first.
+      // The node's volumes move first, which can take long.
       holdConnection(request)
       const lost = await cluster.remove(id, force, audit)
       return jsonResponse({ ...node, state: 'leaving', lost }, 202)

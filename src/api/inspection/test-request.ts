@@ -136,7 +136,7 @@ function parseHeaders(given: Readonly<Record<string, string>>): Headers {
       const shown = JSON.stringify(name.slice(0, 64))
       throw invalidField('headers', `has ${shown}, whose name or value HTTP does not allow`)
     }
-    // These describe a connection, and there is none.
+    // These headers describe a connection, and a test request has none.
     if (!/^(content-length|transfer-encoding|expect|upgrade|sec-websocket-.*)$/i.test(name)) {
       headers.append(name, value)
     }

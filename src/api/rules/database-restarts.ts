@@ -17,7 +17,7 @@ export function databaseRestarts(transition: Transition): Notice[] {
     const isDeployed = steps.some(changesVersion)
     if (!hasTcpPorts(before.fn) && (isDeployed || !isLikelyDatabase(before.fn))) return []
     if (isStopped(before.fn) || isStopped(after.fn) || !replacesInstances(change)) return []
-    // Its author has asked for exactly that.
+    // A restart needs no warning if the user has asked for one.
     if (steps.some(({ type }) => type === 'fn.restart')) return []
     const reason = reasonOf(transition, change)
     const noun = hasTcpPorts(before.fn) ? 'database' : 'stateful service'

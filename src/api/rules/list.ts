@@ -27,7 +27,7 @@ import { hiddenRedis, overriddenSecrets, portReferences } from './variables.ts'
 import { rolledBackPort } from './visitors.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
 
-/** These hold before a trial start too, when it is not yet known whether an image is a service. */
+/** Rules that apply even before a trial start has shown whether an image is a service. */
 const limits: readonly Rule[] = [fitsProcess, fitsQuota]
 
 const rules: readonly Rule[] = [

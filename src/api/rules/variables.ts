@@ -20,7 +20,7 @@ interface Variable {
   readonly fnId: string
   readonly kind: 'config' | 'secrets'
   readonly name: string
-  /** It is encrypted in a secret. */
+  /** For a secret, this is the encrypted value. */
   readonly value: string
 }
 
@@ -93,7 +93,7 @@ function reachedIn({ fns }: Transition): string[] {
   return fns.flatMap(({ after }) => after?.fn.id ?? [])
 }
 
-/** Those of the app, and of these functions. */
+/** The variables of the app, and of the given functions. */
 function variablesOf(state: AppState, fnIds: Iterable<string>): Variable[] {
   return ['', ...fnIds].flatMap(fnId => {
     const { config = {} } = fnId === '' ? state.app : (state.fns.get(fnId)?.wanted ?? {})

@@ -27,7 +27,7 @@ export const systemClock: TimerClock = {
       : cancelOf(setInterval(run, intervalMs)),
 }
 
-/** Its timers do not keep the process alive. */
+/** A clock whose timers do not keep the process alive. */
 export const backgroundClock: TimerClock = {
   ...systemClock,
   after: (delayMs, run) => cancelOf(startTimer(delayMs, run).unref()),

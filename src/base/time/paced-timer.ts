@@ -15,7 +15,7 @@ export class PacedTimer implements Disposable {
   #state: 'busy' | 'resting' | 'closed' = 'resting'
   #wasWoken = false
 
-  /** It begins at rest. `run` returns whether work is left. */
+  /** The timer begins at rest. `run` returns whether work is left. */
   constructor(clock: TimerClock, operation: string, pace: Pace, run: () => boolean) {
     this.#pace = pace
     this.#start = intervalMs => every(clock, operation, intervalMs, () => this.#afterRun(run()))

@@ -71,7 +71,7 @@ function rubyEnv(dir: string, commands: readonly string[]): Record<string, strin
   return {
     RACK_ENV: 'production',
     RAILS_ENV: 'production',
-    // It would override the .env of a PHP project, which has other values for it.
+    // APP_ENV would override the .env of a PHP project, which uses other values for it.
     ...(!has('composer.json') && { APP_ENV: 'production' }),
     RAILS_LOG_TO_STDOUT: 'enabled',
     RAILS_SERVE_STATIC_FILES: 'enabled',
@@ -98,7 +98,7 @@ function packagesUsedBy(dir: string, entry: string): string[] {
     )
     return [...new Set(names)]
   } catch (error) {
-    // Its start reports what is missing.
+    // The start of the service reports what is missing.
     if (error instanceof CliError) return []
     throw error
   }

@@ -28,7 +28,8 @@ export function factsOf(dir: string, options: ModeOptions): ProjectFacts {
   const rows = [...presets, ...(isPage ? [vite] : [])]
     .filter(row => row.package in packages)
     .map(row => ({ ...row, isBuilt: existsSync(join(dir, row.output)) }))
-  // Its package.json is a copy of the project's, whose start script does not work here.
+  // The package.json of a standalone build is a copy of the project's, whose start script does not
+  // work there.
   const standalone = nextStandalone(dir)
   if (standalone !== undefined) rows.unshift({ ...standalone, isBuilt: true })
   return {

@@ -17,7 +17,7 @@ export interface ProjectFacts {
   /** The first line of the Procfile that does not do what it seems to. */
   readonly procfileError?: string | undefined
   readonly hasIgnoreFile?: boolean
-  /** It has an `index.html`, and no code to build or run. */
+  /** The project has an `index.html`, and no code to build or run. */
   readonly isPlainSite?: boolean
   /** The start script, after the `prestart` script. */
   readonly script?: string | undefined

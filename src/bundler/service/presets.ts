@@ -75,7 +75,7 @@ export function nextStandalone(dir: string): Preset | undefined {
       (isInPlace || readFileSync(join(dir, file)).includes('__NEXT_PRIVATE_STANDALONE_CONFIG')),
   )
   if (output === undefined) return undefined
-  // It listens at the address of this name, which shells and containers set to the machine's.
+  // Next.js listens on HOSTNAME, which shells and containers set to the machine's name.
   const start = `HOSTNAME=0.0.0.0 node ${output}`
   const hasAssets = statOf(join(dir, output, '../.next/static')) !== undefined
   const warning = `copy .next/static and public beside ${output}, or the pages will lack them`

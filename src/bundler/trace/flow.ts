@@ -46,7 +46,7 @@ export interface Rules {
 type Sources = Pick<Traced, 'own' | 'resolved'>
 type NodeOf<Type> = Extract<AnyNode, { type: Type }>
 
-/** These bound the time that a large, already bundled file adds to a deploy. */
+/** These limits bound the time that a large, already bundled file adds to a deploy. */
 const stepsMax = 300_000
 const functionsPerSetMax = 24
 

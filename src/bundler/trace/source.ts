@@ -71,7 +71,7 @@ export function importsOf(path: string, text: string): readonly SourceImport[] {
   for (const [, by, name = ''] of text.matchAll(resolved)) {
     found.push({ kind: by === 'require' ? 'require-resolve' : 'dynamic-import', path: name })
   }
-  // It also skips a `require` under another name.
+  // The scanner also skips a `require` under another name.
   const aliases = /\b(?!require\b)(\w+) = (?:\w+\.)?createRequire\(/g
   for (const [, alias] of text.includes('createRequire') ? text.matchAll(aliases) : []) {
     const calls = new RegExp(String.raw`\b${alias}\(['"]([^'"\n]+)['"]\)`, 'g')

@@ -197,7 +197,7 @@ function hintFor({ status, headers }: Response, callId: string | null): string {
 function callFailure(response: Response, callId: string | null, text: string): CliError {
   const message = explainCallError(messageOf(text) || response.statusText)
   const id = callId === null ? '' : ` (call ${callId})`
-  // Its Retry-After is meant for crawlers; waiting starts nothing.
+  // The Retry-After of a stopped service is meant for crawlers; waiting starts nothing.
   const isStopped = Object(tryParseJson(text)).code === 'fn-stopped'
   const hint = isStopped ? 'start it with: fnd start <app>' : hintFor(response, callId)
   return new CliError(exitReasonOf(response.status), `${response.status} ${message}${id}`, {

@@ -81,7 +81,7 @@ async function announce({ session, dataDir }: PrivateNode): Promise<void> {
   )
 }
 
-/** These would point the code at another server, or move it off its port. */
+/** Variables that would point the code at another server, or move it off its port. */
 const notForCode = /^(?:FN_|FND_(?:URL|TOKEN|CONTEXT)$|PORT$)/
 
 class DevRun {

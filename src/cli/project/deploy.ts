@@ -81,7 +81,7 @@ async function deployLoaded(
   return { ...all, sources: [{ inputs, files: [] }, ...fns.map(one => one.sources)] }
 }
 
-/** Its report adds to `removals`. */
+/** The target's report adds to `removals`. */
 export async function targetOf(
   session: Session,
   project: Project,

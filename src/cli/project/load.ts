@@ -17,14 +17,14 @@ export interface ProjectFn {
   readonly file: string
   readonly dir: string
   readonly fields: FuncFile
-  /** Its own secrets, by name. They replace those that earlier deploys have brought. */
+  /** The function's own secrets, by name. They replace those that earlier deploys have brought. */
   readonly secrets?: Readonly<Record<string, string>>
   /**
    * Set if `code` is only the context of a build. Functions with the same `name` here share one
    * image. `recipe` is the text of a Dockerfile.
    */
   readonly build?: { readonly name: string; readonly recipe: string | undefined }
-  /** It gets the newest image of its tag, even if it holds data. */
+  /** The service gets the newest image of its tag, even if it holds data. */
   readonly followsTag?: boolean
   /** Set if the file is in the format of IronFunctions or Fn 0.3. */
   readonly route?: { readonly path: string; readonly dialect: 'fn' | 'iron' }

@@ -16,7 +16,7 @@ import { expandVariables, type Variables } from './variables.ts'
 
 const { args, entrypointArgs, healthCommand, secretFiles, unsetVariables } =
   functionSettings.service
-/** These have a field, but no flag. */
+/** Settings that have a field in a project file, but no flag. */
 export const structuredSettings = [
   functionSettings.service.fileModes,
   functionSettings.volume.mountOptions,

@@ -40,7 +40,7 @@ interface Extent {
 
 /** What differs between the formats that are written in YAML. */
 interface Dialect {
-  /** Those that it has besides the standard ones. */
+  /** The YAML tags that the format has besides the standard ones. */
   readonly tags: readonly string[]
   readonly secondDocumentFix: string
 }

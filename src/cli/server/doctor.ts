@@ -26,7 +26,9 @@ interface Report {
   readonly checks: readonly Check[]
 }
 
-/** It is about this machine unless a flag says otherwise, or this build can run no server. */
+/**
+ * `fnd doctor` checks this machine, unless a flag says otherwise or this build can run no server.
+ */
 function withoutAmbientContext(session: Session): Session {
   const { host, flags, ambientContext: name } = session
   if (name === undefined || host.machine === undefined) return session

@@ -42,7 +42,10 @@ export async function checkMachine(session: Session): Promise<Check[]> {
   ]
 }
 
-/** It only warns, because the server may run as another user, who has access to the daemon. */
+/**
+ * Failures are only warnings, because the server may run as another user, who has access to the
+ * daemon.
+ */
 async function checkDaemon({ docker: config }: Config): Promise<Check[]> {
   const engine = new Engine({ config, onState: () => undefined })
   try {

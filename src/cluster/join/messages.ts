@@ -21,7 +21,7 @@ export interface JoinRequest {
   readonly publicKey: string
   readonly version: string
   readonly commandVersion: number
-  /** Its peer port, `host:port`. */
+  /** The peer port of the joining node, as `host:port`. */
   readonly address: string
 }
 

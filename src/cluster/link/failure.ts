@@ -16,7 +16,7 @@ export function decodeFailure(bytes: Uint8Array): FndError {
   const code = isErrorCode(given.code) ? given.code : 'internal'
   const plain = new FndError(code, { detail, field })
   if (message === undefined || plain.message === message) return plain
-  // Its message was not the table's, and already ends with the detail.
+  // The peer's message differs from the error table's, and already ends with the detail.
   return new FndError(code, { message, field })
 }
 

@@ -89,6 +89,6 @@ export function discard(body: AsyncIterable<Uint8Array>): void {
   const cancel = async () => {
     for await (const _ of body) break
   }
-  // It fails when the body is being read already, or was interrupted.
+  // Cancelling fails when the body is being read already, or was interrupted.
   cancel().catch(() => undefined)
 }

@@ -18,7 +18,7 @@ export interface PeerState {
   readonly rttMs: number | undefined
   /** When the last byte arrived, on the monotonic clock; undefined if never. */
   readonly lastReceivedMs: number | undefined
-  /** Its wall clock minus ours, as of the last hello or ping. */
+  /** The peer's wall clock minus this node's, as of the last hello or ping. */
   readonly skewMs: number | undefined
 }
 

@@ -41,7 +41,7 @@ export class ClusterRpc {
   get handlers(): PeerHandlers['calls'] {
     return clusterMethod(is.unknown).serve(
       request => this.#handle(request),
-      // It may be an operation of a later release.
+      // A request of an unknown shape may be an operation of a later release.
       ({ head }) => new FndError('peer-method-unknown', { detail: `cluster: ${Object(head).op}` }),
     )
   }

@@ -35,7 +35,7 @@ const isNodeReport = is.object({
   silentMs: is.optional(is.number),
   /** Why there is no connection, where that is known. */
   problem: is.optional(is.text),
-  /** Its wall clock minus that of the reporting node. */
+  /** The node's wall clock minus that of the reporting node. */
   skewMs: is.optional(is.number),
   /** Bundles and bodies that it lacks; only the leader knows. */
   filesMissing: is.optional(is.number),

@@ -82,7 +82,7 @@ function healthStatusOf(
   peer: ObservedPeer | undefined,
   lag: number,
 ): NodeHealthStatus {
-  // Its messages may still arrive if only one direction is blocked.
+  // The peer's messages may still arrive if only one direction is blocked.
   if (peer?.isConnected === false && peer.problem !== undefined) return 'down'
   const idleMsMax = Math.max(
     facts.healthyWithinMs,

@@ -6,7 +6,7 @@ import type { PeerHandlers } from '../link/types.ts'
 import type { Claim, Grantor } from './lease.ts'
 import { isClaim } from './lease.ts'
 
-// These have the usual long timeout, because a call that times out closes its connection.
+// These methods have the usual long timeout, because a call that times out closes its connection.
 export const claimMethod = new PeerMethod('virtual-ip.claim', {
   request: inHead(isClaim),
   response: inHead(is.boolean),

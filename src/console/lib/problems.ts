@@ -77,7 +77,7 @@ function subjectOf([first, second, ...rest]: readonly string[]): string {
 }
 
 export interface Headline {
-  /** It decides the colour, and stands for the title where there is little room. */
+  /** The state decides the colour, and replaces the title where there is little room. */
   readonly state: string
   readonly title: string
 }

@@ -17,7 +17,10 @@ export interface CommandOptions {
   readonly oneOff?: {
     /** The command for a shell. */
     readonly line: string
-    /** These three are for `fnd exec`: the command as its caller gave it, and its input. */
+    /**
+     * This field and the next two are for `fnd exec`: the command as its caller gave it, and its
+     * input.
+     */
     readonly words?: readonly string[]
     readonly terminal?: WindowSize | undefined
     readonly stdio?: Stdio

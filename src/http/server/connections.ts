@@ -23,7 +23,7 @@ export interface ServeOptions {
 
 export interface Connection {
   readonly isBusy: boolean
-  /** It was opened a moment ago, so its first request is probably on its way. */
+  /** The connection was opened a moment ago, so its first request is probably on its way. */
   readonly isNew?: boolean
   /** The requests whose responses have begun, and are not sent completely. */
   sending(): ServerRequest[]

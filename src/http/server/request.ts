@@ -28,7 +28,7 @@ export class ServerRequest implements HttpRequest {
   readonly address: string
   /** Suspends the idle timeout of its connection. */
   isHeld = false
-  /** Its response may never end, so a node that stops does not wait for it. */
+  /** The response may never end, so a node that stops does not wait for it. */
   isEndless = false
   /** Set while its response is an event stream, which the client will request again. */
   endEventStream: (() => void) | undefined

@@ -110,7 +110,7 @@ export function applyHeaders(
     if (!isRequestedFile && describesFile.test(name)) continue
     if (isPrivate && forSharedCaches.test(name)) continue
     const key = name === 'content-type' ? name : callerPrefix + name
-    // These two must still tell of fnd's own compression.
+    // These two headers must still describe fnd's own compression.
     if (name === 'vary' || name === 'content-encoding') values.push(...(headers.get(key) ?? []))
     headers.set(key, linesFor(name, values, isPrivate))
   }

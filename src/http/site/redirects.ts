@@ -16,7 +16,7 @@ export interface RedirectRule extends Rule {
   /** A path of the site or a URL, percent-encoded. */
   readonly target: string
   readonly status: number
-  /** It applies even if the path has a file. */
+  /** The rule applies even if the path has a file. */
   readonly isForced: boolean
 }
 

@@ -128,7 +128,7 @@ async function openOlderPeer(deps: NodesDeps, node: NodeId, query: LogQuery): Pr
     const text = noticeText(`earlier lines of node ${node} omitted: too large to fetch`)
     received.unshift({ ...received[0], stream: 'stderr', text })
   }
-  // Its numbers count lines, and say nothing of the time.
+  // An older node's numbers count lines, and say nothing of the time.
   let lastNumber = 0
   const all = received.filter(lineMatcher(query.filter)).map(line => {
     lastNumber = Math.max(lastNumber + 1, line.timeMs * numbersPerMs)
@@ -138,7 +138,7 @@ async function openOlderPeer(deps: NodesDeps, node: NodeId, query: LogQuery): Pr
     node,
     lastNumber,
     followAfter: head.lastNumber ?? lastNumber,
-    // It does not say which app a call without output belongs to.
+    // An older node does not say which app a call without output belongs to.
     isKnown: head.isKnown === true && query.filter.appIds === undefined,
     unfinished: [],
     async page({ range, isBackward }) {

@@ -87,7 +87,7 @@ class Stream implements SyslogSocket {
       this.#refuse(new Error(`no connection in ${connectMs} ms`))
     }, connectMs)
     try {
-      // Its promise is of no use: that of TLS settles before the handshake has.
+      // The promise of `#connect` is not awaited, because with TLS it settles before the handshake.
       this.#connect(address).catch(this.#refuse)
       await this.#opened.promise
     } finally {

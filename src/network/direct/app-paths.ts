@@ -20,7 +20,7 @@ export interface AppContainer {
 /** A loopback address that leads to a service. */
 export interface Destination extends Pick<PathFacts, 'service'> {
   readonly host: string
-  /** The ports that clients use, each with that on which the server listens. */
+  /** Each port that clients use, with the port on which the server listens for it. */
   readonly ports: readonly { readonly from: number; readonly to: number }[]
   /** The ready instances on this node. Undefined stands for one without a known container. */
   readonly ready: readonly (AppContainer | undefined)[]
@@ -33,7 +33,7 @@ export interface AppPathsDeps {
 }
 
 export interface Obstacle {
-  /** Whether the kernel has refused a request. Otherwise packets do not get through. */
+  /** True if the kernel has refused a request, and false if packets do not get through. */
   readonly isRefused: boolean
   readonly detail: string
 }
@@ -56,7 +56,7 @@ interface Client {
 
 /** The link of a new container can take a second to come up. After that, a failure is reported. */
 const retriesMs = [20, 200, 1500]
-/** The operator may have removed the cause since. */
+/** A failed trial is repeated this often, because the operator may have removed the cause. */
 const repeatMs = 60_000
 const unreachable: Obstacle = { isRefused: false, detail: 'containers do not reach each other' }
 
@@ -106,7 +106,7 @@ export class AppPaths implements Disposable {
     }
   }
 
-  /** Open connections go on. */
+  /** Removes the rules. Connections that are already open keep working. */
   [Symbol.dispose](): void {
     for (const container of this.containers) this.remove(container)
   }

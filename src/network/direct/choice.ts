@@ -8,7 +8,7 @@ export interface PathFacts {
 }
 
 export interface ReadyInstance {
-  /** A process is none, and neither is a container whose network fnd cannot enter. */
+  /** False for a process, and for a container whose network fnd cannot enter. */
   readonly isContainer: boolean
   readonly isClientItself: boolean
   /** The result of a trial connection from the client. Undefined before the first one. */
@@ -21,7 +21,8 @@ export type Path = 'direct' | 'relay' | 'trial'
 export function choosePath({ service, ready }: PathFacts): Path {
   // The relay finds a group's primary, and lets requests finish before a stop without a volume.
   if (service === undefined || !service.hasVolume) return 'relay'
-  // Another node takes over if fnd is down. Writes to the old container would then be lost.
+  // With failover, another node takes over while fnd is down. Writes to the old container would
+  // then be lost.
   if (service.failsOver) return 'relay'
   // The relay waits for a start, reaches other nodes, and spreads connections over instances.
   const [instance, ...others] = ready

@@ -46,12 +46,12 @@ interface App {
 
 interface Server {
   readonly spec: StartSpec
-  /** The ports that clients have used, if it has `any-port`. */
+  /** The ports that clients have used, if the server has `any-port`. */
   readonly usedPorts: Set<number>
   hasBeenReady: boolean
 }
 
-/** Further ports of a server use the relay. */
+/** Connections to any further ports of a server use the relay. */
 const usedPortsMax = 64
 const adoptionPollMs = 100
 const unit = { operation: 'updating the direct paths of an app' }
@@ -71,14 +71,17 @@ export class DirectPaths implements Disposable {
     this.#deps = deps
   }
 
-  /** Notes a start, which takes a surviving container a moment before it adds that here. */
+  /**
+   * Notes a start that will adopt a surviving server. The start takes the container from the
+   * survivors a moment before it calls `addContainer`.
+   */
   expect(spec: StartSpec): void {
     const { survivors } = this.#deps.exec.docker.driver
     if (spec.progress && mayServe(spec) && survivors.hasProcess(spec, 'web'))
       this.#adoptions.add(spec.progress)
   }
 
-  /** Call it after the container has got its firewall and its names. */
+  /** Must be called after the container has got its firewall and its names. */
   addContainer(spec: StartSpec, network: ContainerNetwork): Disposable | undefined {
     const { appId, fnId, purpose } = spec
     if (spec.progress) this.#adoptions.delete(spec.progress)
@@ -109,7 +112,7 @@ export class DirectPaths implements Disposable {
     try {
       app.paths.update(this.#destinationsOf(appId, app))
     } catch (cause) {
-      // The status reports the fault meanwhile.
+      // The update is retried later. Until then, `fnd status` reports the fault that is thrown.
       this.#deps.onFailure()
       throw cause
     }
@@ -135,7 +138,7 @@ export class DirectPaths implements Disposable {
     }
   }
 
-  /** Open connections go on, for the containers that outlive fnd. */
+  /** Open connections keep working, for the sake of the containers that outlive fnd. */
   [Symbol.dispose](): void {
     for (const { paths } of this.#apps.values()) paths[Symbol.dispose]()
     this.#apps.clear()
@@ -150,7 +153,7 @@ export class DirectPaths implements Disposable {
     return app
   }
 
-  /** The rules go at once, because the container's address is about to be free. */
+  /** Removes the container's rules at once, because its address is about to be free. */
   async #remove(app: App, container: AppContainer): Promise<void> {
     const { id: appId, paths, servers, connections } = app
     const wasServer = servers.delete(container)
@@ -163,7 +166,7 @@ export class DirectPaths implements Disposable {
     if (wasServer) await this.#abortOrphans(app, paths.containers)
   }
 
-  /** The server of a container that has outlived fnd may have gone meanwhile. */
+  /** A client that has outlived fnd may still have connections to a server that has gone since. */
   async #checkInherited(app: App, client: AppContainer): Promise<void> {
     if (app.connections.hasAny(client)) await this.#abortOrphans(app, [client])
   }

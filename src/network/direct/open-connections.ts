@@ -11,7 +11,7 @@ import { endInput } from './end-input.ts'
 export class OpenConnections {
   readonly #containers: () => readonly AppContainer[]
 
-  /** `containers` returns those whose networks can be entered now. */
+  /** `containers` returns the containers whose networks can be entered now. */
   constructor(containers: () => readonly AppContainer[]) {
     this.#containers = containers
   }
@@ -24,13 +24,15 @@ export class OpenConnections {
     return directSocketsOf(this.#socketsOf(client), client.address).length > 0
   }
 
-  /** For a server that begins to stop. `pids` has a process of its container. */
+  /** Ends the input of a server that begins to stop. `pids` has a process of its container. */
   async finish(server: AppContainer, pids: readonly number[]): Promise<void> {
     const inodes = this.#acceptedBy(server).flatMap(({ inode }) => inode || [])
     if (inodes.length > 0) await endInput(pids.flatMap(containerPids), inodes)
   }
 
-  /** A client that has gone without a FIN would keep its locks in the server. */
+  /**
+   * Aborts a client's connections. If it has gone without a FIN, the server would keep its locks.
+   */
   abortFrom(address: string, server: AppContainer): void {
     this.#abort(server, acceptedFrom(this.#socketsOf(server), new Set([address])))
   }
@@ -49,7 +51,7 @@ export class OpenConnections {
     }
   }
 
-  /** The instances of one service connect to each other's own addresses, which is not this path. */
+  /** Leaves out the instances of the same service, which connect to each other's own addresses. */
   #acceptedBy(server: AppContainer): TcpSocket[] {
     const clients = this.#containers().filter(({ fnId }) => fnId !== server.fnId)
     if (clients.length === 0) return []

@@ -11,13 +11,13 @@ import { sourceAddressFor } from '../host-routes.ts'
 import { type DirectSet, directTable, lastingTable } from './rules.ts'
 
 export interface Redirection {
-  /** What the client connects to. */
+  /** The address that the client connects to. */
   readonly from: Address
-  /** An entry of the server. */
+  /** The address that the server's `openEntry` has returned. */
   readonly to: Address
 }
 
-/** Linux gives these to no socket that asks for a free port. */
+/** Linux gives no port of this range to a socket that asks for a free port. */
 const entryPorts = { min: 61_000, end: 65_536 }
 const liberalTracking = '/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal'
 
@@ -69,7 +69,7 @@ export class PathEnd implements Disposable {
     this.#routed.add(host)
   }
 
-  /** Replaces the redirections of `holder`. Open connections keep theirs. */
+  /** Replaces the redirections of `holder`. Open connections keep their destination. */
   redirect(holder: object, redirections: readonly Redirection[]): void {
     const elements = redirections.map(
       ({ from, to }): Element<DirectSet> => ({

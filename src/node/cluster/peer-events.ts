@@ -13,7 +13,9 @@ import { markRolledBack } from '../../cluster/members/data-directory/own-directo
 import type { Members } from '../../cluster/members/members.ts'
 import { type LocalMember, removedMessage } from './local-member.ts'
 
-/** These are built after the events, which the peer port needs first. */
+/**
+ * Parts that are built after the event handlers, because the peer port needs the handlers first.
+ */
 interface PeerEventTargets {
   readonly peers: () => ClusterPeers
   readonly joins: () => JoinServer

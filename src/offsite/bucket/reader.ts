@@ -41,7 +41,7 @@ export function downloadPoint(
   let position = 0
 
   async function* piecesOf(file: BackupFile, start: number): AsyncGenerator<Uint8Array> {
-    // These belong to a part that was given up.
+    // Skips the pieces of a part that was given up.
     for (; position < start; position++) await pieces.next()
     for (const { name } of objectsOf(file)) {
       const { value } = await pieces.next()

@@ -13,7 +13,7 @@ export const laneCount = 4
 
 export interface StoredObject {
   readonly name: string
-  /** Its size in the bucket. */
+  /** The object's size in the bucket. */
   readonly bytes: number
 }
 
@@ -58,7 +58,7 @@ export class Repository {
   }
 
   async read(name: string): Promise<Buffer | Unreadable> {
-    // It may have been damaged only on its way here.
+    // The object is read twice, because it may have been damaged only in transit.
     for (let attempt = 0; attempt < 2; attempt++) {
       const stored = await this.bucket.get(name)
       if (stored === undefined) return 'missing'

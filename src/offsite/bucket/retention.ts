@@ -4,7 +4,7 @@ import { type PointName, parseObject } from './names.ts'
 export interface MarkedPoint extends PointName {
   /** `fnd offsite run` made it, or found that it had the present state. */
   readonly isManual: boolean
-  /** It has data that the cluster did not start from, and no operator has released it. */
+  /** The point has data that the cluster did not start from, and no operator has released it. */
   readonly isProtected: boolean
 }
 

@@ -4,7 +4,7 @@ import type { BucketCredentials } from '../../model/offsite.ts'
 
 export interface UnsignedRequest {
   readonly method: string
-  /** Its path and query are encoded with `encodeStrictly`, and the query is sorted. */
+  /** The path and the query are encoded with `encodeStrictly`, and the query is sorted. */
   readonly url: URL
   readonly body?: Uint8Array | undefined
 }
@@ -21,7 +21,7 @@ export function signedHeaders(
 ): Record<string, string> {
   const time = new Date(nowMs).toISOString().replace(/[-:]|\.\d+/g, '')
   const payload = body ? 'UNSIGNED-PAYLOAD' : sha256Of('')
-  // These must be in alphabetical order. More stores check a body's MD5 than its SHA-256.
+  // The headers must be in alphabetical order. More stores check a body's MD5 than its SHA-256.
   const headers: Record<string, string> = {
     ...(body && { 'content-md5': createHash('md5').update(body).digest('base64') }),
     host: url.host,

@@ -29,7 +29,7 @@ export class PortCounts {
   readonly dropped: Record<Refusal, number> = { limit: 0, unavailable: 0, idle: 0 }
   /** When a client last met a limit. */
   limitedMs = -Infinity
-  /** When a client last reached no server, unless a later one has. */
+  /** When a client last failed to reach a server. A later success resets it. */
   failedMs = -Infinity
 }
 

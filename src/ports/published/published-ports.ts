@@ -150,7 +150,7 @@ export class PublishedPorts implements Disposable {
     const known = this.#services.get(fnId)
     if (known !== undefined) return known
     const { clock } = this.#deps
-    // The instance's side does not know through which port its client has come.
+    // The instance's end of a connection does not know which published port its client has used.
     const countDrop = (protocol: PlannedPort['protocol'], reason: 'limit' | 'unavailable') => {
       const isOwn = (one: PlannedPort) => one.fnId === fnId && one.protocol === protocol
       const counts = this.#open.values().find(({ port }) => isOwn(port.planned))?.port.counts
@@ -180,7 +180,10 @@ export class PublishedPorts implements Disposable {
     this.#cancelReopen = this.#deps.clock.after(reopenMs, reopen)
   }
 
-  /** Returns the reason for a failure. There is none if a node on the same machine has the port. */
+  /**
+   * Returns why the port could not be opened. A port that another node on this machine has is no
+   * failure.
+   */
   #tryOpen(planned: PlannedPort): string | undefined {
     const { clock, relay, turns, clusterId, nodeId } = this.#deps
     const claimed = claimPort(this.#deps, planned)

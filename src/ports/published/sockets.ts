@@ -67,7 +67,9 @@ export function localNameOf(fd: number): Buffer {
   return name
 }
 
-/** A reset tells the client at once, and leaves no socket in TIME_WAIT. */
+/**
+ * Closes with a reset, which the client notices at once, and which leaves no socket in TIME_WAIT.
+ */
 export function refuseClient(fd: number): void {
   syscall('setsockopt', fd, c.SOL_SOCKET, c.SO_LINGER, Int32Array.of(1, 0), 8)
   closeSocket(fd)

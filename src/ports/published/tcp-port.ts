@@ -12,9 +12,15 @@ import { acceptClient, closeSocket, localNameOf, refuseClient } from './sockets.
 
 /** Accepting a connection costs about as much of the poller's budget as this many datagrams. */
 const acceptCost = 8
-/** Each waiting client retries on its own, so further ones stay in the kernel's queue. */
+/**
+ * Each client that waits for an instance retries on its own, so clients beyond this number stay in
+ * the kernel's queue.
+ */
 const joiningMax = 128
-/** A client on another machine cannot be probed for having left, and few wait longer. */
+/**
+ * How long a client waits for an instance. fnd cannot probe whether a remote client has left, and
+ * few wait longer.
+ */
 const joinTimeoutMs = 60_000
 const retryMs = 100
 const { EAGAIN, ECONNABORTED } = constants.errno
@@ -23,7 +29,7 @@ interface Connection {
   /** When the connection was accepted, or a sweep last found new traffic. */
   activeMs: number
   isJoined: boolean
-  /** The bytes that the port's counts include. */
+  /** The bytes of the connection that have already been added to the port's counts. */
   received: number
   sent: number
 }

@@ -16,7 +16,7 @@ import { closeSocket } from './sockets.ts'
  * NAT.
  */
 const flowIdleMs = 120_000
-/** A new flow costs about as much as this many datagrams. */
+/** A new flow costs about as much of the poller's budget as this many datagrams. */
 const flowCost = 4
 /**
  * A new flow waits for the instance's node. These limits bound the number of waiting flows, and
@@ -31,7 +31,10 @@ export class UdpPort implements OpenPort {
   readonly counts = new PortCounts()
   readonly #deps: PortDeps
   readonly #fd: number
-  /** By path. The flow whose client has been silent for the longest time comes first. */
+  /**
+   * By `Datagrams.lastPath`. The flow whose client has been silent for the longest time comes
+   * first.
+   */
   readonly #flows = new Map<string, Flow>()
   #joining = 0
 

@@ -3,7 +3,7 @@
 /** What a node reports about one of its containers of the version that serves. */
 export interface Candidate {
   readonly isReady: boolean
-  /** Its node is drained or stopping, so it is about to be stopped. */
+  /** The container's node is drained or stopping, so the container is about to be stopped. */
   readonly isLeaving: boolean
   readonly createdMs: number
 }

@@ -18,7 +18,7 @@ export interface Located {
   readonly missing: readonly number[]
 }
 
-/** Why no wait would bring up a container to enter. Undefined if one may be running. */
+/** Returns an error if the service cannot have a container to enter, however long one waits. */
 export function refusalOf(route: FnRoute): FndError | undefined {
   const { fn } = served(route)
   const name = `${route.app.name}/${fn.name}`

@@ -10,7 +10,10 @@ import { type ContainersDeps, refusalOf } from './containers.ts'
 /** Half of the shortest idle timeout, so that an instance does not stop as idle under a command. */
 const touchMs = 500
 
-/** A line that needs no shell gets none, because the image may have none. */
+/**
+ * Splits a command line into words. A line that needs no shell gets none, because the image may
+ * have none.
+ */
 export function wordsOfLine(line: string): string[] {
   return literalWordsOf(line.trim()) ?? ['/bin/sh', '-c', withPipefail(line)]
 }
@@ -41,7 +44,10 @@ function resultOf(deps: ContainersDeps, target: ServiceContainer, end: EnteredEn
   return { cutOff: planned ?? 'its container has ended', isPlanned: planned !== undefined }
 }
 
-/** Undefined if the container has crashed or failed its checks, perhaps because of the command. */
+/**
+ * Says why fnd has stopped the container. Undefined if it has crashed or failed its checks, perhaps
+ * because of the command.
+ */
 function whyStopped(
   { cluster, exec, isDraining }: ContainersDeps,
   { spec, container }: ServiceContainer,

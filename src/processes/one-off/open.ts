@@ -15,7 +15,7 @@ export interface OneOffs {
   send(fnId: string, id: string, input: ExecInput): Promise<number>
 }
 
-/** It stops before the listeners, so that callers still learn why their commands end. */
+/** This part stops before the listeners, so that callers still learn why their commands end. */
 export function openOneOffs(
   given: Omit<OneOffDeps, 'running' | 'pace' | 'closed'>,
   metrics: Metrics,

@@ -41,7 +41,7 @@ interface Lane {
   readonly pending: Set<Attempt>
   /** Set for a web service whose limit adapts. */
   limit: ServiceLimit | undefined
-  /** That limit holds the backlog here. */
+  /** `limit` holds the backlog here. */
   isServiceBusy: boolean
   /** When one of its attempts last began, or its instance was starting. */
   progressMs: number

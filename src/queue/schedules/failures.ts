@@ -48,7 +48,10 @@ async function hasRecovered(
   return (await starts.unfinished(fnId, schedule.name)).length === 0
 }
 
-/** It is expected, because one app's trouble must not fail a script that checks the cluster. */
+/**
+ * The warning is marked as expected, because one app's trouble must not fail a script that checks
+ * the cluster.
+ */
 function warningOf(path: string, { name }: Schedule, id: string, row: CallRow): Warning {
   const error = publicAttemptError(row.attempts.at(-1)?.error ?? '')
   return {

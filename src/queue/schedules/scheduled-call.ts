@@ -99,7 +99,7 @@ const redirects = [301, 302, 303, 307, 308]
 export function redirectErrorOf(envelope: Envelope, status: number, head: Uint8Array) {
   if (!redirects.includes(status) || scheduleNameIn(envelope) === undefined) return undefined
   const [, location = ''] = headerPairs(head).find(([name]) => name === 'location') ?? []
-  // Its query may hold a credential.
+  // The query of the location may hold a credential, so it is left out.
   const target = location === '' ? '' : ` to ${location.replace(/\?.*/, '').slice(0, 200)}`
   const isPlain = !/^(?:fn-http-h-)?x-forwarded-proto: https\r$/m.test(envelope.lines)
   const remedy =

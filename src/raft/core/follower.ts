@@ -71,7 +71,7 @@ function handleAppend(state: RaftState, received: Message): void {
 
 function handleSnapshot(state: RaftState, { from, snapshot }: Message): void {
   if (snapshot !== undefined) restore(state, snapshot)
-  // This is sent only once that index is durable, through the snapshot or an earlier write.
+  // The response is sent only once that index is durable, through the snapshot or an earlier write.
   state.send('MsgAppResp', from, { index: state.log.commit })
 }
 

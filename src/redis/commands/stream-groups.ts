@@ -88,7 +88,7 @@ const destroyGroup: Command = (db, [, , key, name]) => {
   const group = stream.group(name)
   if (!group) return 0
   stream.deleteGroup(group)
-  // Its blocked readers must get their error.
+  // The group's blocked readers must get their error.
   db.reportChange(key)
   return 1
 }

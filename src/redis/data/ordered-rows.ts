@@ -18,7 +18,7 @@ interface Owner {
   hidden: readonly Span[]
 }
 
-/** It sorts after all other member rows. */
+/** The mark of interim rows, which sorts after all other member rows. */
 export const interimMark = 't'
 const afterAllPositions = '\xff'.repeat(17)
 /** Every write of the key logs its hidden ranges. */

@@ -33,7 +33,7 @@ export class StringEditor {
     return this.db.membersOf(this.head) + uint32(number)
   }
 
-  /** It may lack zeros at its end. */
+  /** The returned page may lack zeros at its end. */
   private page(number: number): Bytes {
     return (
       this.changedPages.get(number) ??

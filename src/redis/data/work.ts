@@ -52,7 +52,7 @@ export const trialWork: WorkLimits = {
 /** For the reads that a node runs on its event loop. */
 export const smallWork: WorkLimits = { ...trialWork, steps: 2048, readBytes: mib }
 
-/** These bound the memory of the thread that runs the request. */
+/** These limits bound the memory of the thread that runs a long request. */
 export const longWork: WorkLimits = {
   steps: 10_000_000,
   readBytes: 256 * mib,

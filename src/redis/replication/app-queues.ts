@@ -7,7 +7,7 @@ import type { Batch } from './messages.ts'
 export interface Queued {
   readonly stream: number
   readonly batch: Batch
-  /** Its client has disconnected, so its watch and its wait end once it has run. */
+  /** The client has disconnected, so its watch and its wait end once the batch has run. */
   hasLeft: boolean
 }
 

@@ -21,7 +21,7 @@ export class Call {
   readonly startTick: number
   readonly replies: Bytes[] = []
   requests: readonly Request[]
-  /** It has only small reads. */
+  /** The call has only small reads. */
   isRead = false
   /** Unless the leader answers it, it waits for earlier calls, and then for a read index. */
   route: 'leader' | 'waiting' | 'reading' = 'leader'

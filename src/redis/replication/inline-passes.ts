@@ -26,7 +26,7 @@ const commands = new Set(
 
 /** More requests repay the way to the thread, which runs them while the event loop goes on. */
 const requestsMax = 8
-/** These bound the time for which a pass holds the event loop. */
+/** These limits bound the time for which a pass holds the event loop. */
 const messageBytesMax = 4096
 const work: WorkLimits = { ...smallWork, steps: 64, readBytes: 32 * 1024 }
 /** Longer replies must count towards the pause of their stream, which the executor decides. */
@@ -92,7 +92,7 @@ interface PassApp {
   changedKeys: Bytes
 }
 
-/** It changes nothing outside itself, so that it can be dropped at any point. */
+/** A pass changes nothing outside itself, so that it can be dropped at any point. */
 class Pass {
   readonly apps: PassApp[] = []
   readonly parcels: [stream: number, answers: Bytes][] = []

@@ -41,7 +41,7 @@ export interface InlineChanges {
 interface InlineApp {
   /** The size of its space. */
   readonly bytes: number
-  /** These two are added to its counters. */
+  /** `writes` and `expired` are added to the app's counters. */
   readonly writes: number
   readonly expired: number
   /** A field for each key. */

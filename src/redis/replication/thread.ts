@@ -77,7 +77,7 @@ self.onmessage = ({ data }: MessageEvent<ToThread>) => {
   } else if (ports !== undefined) {
     const result = runLong(data, { ...ports, checkpoint }, engines)
     self.postMessage(result, buffersOf(result))
-    // Its garbage would otherwise get the next request refused for lack of memory too.
+    // A refused request's garbage would get the next one refused for lack of memory too.
     if ('refusal' in result) Bun.gc(true)
   }
 }

@@ -58,7 +58,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
   readonly #parser = new RequestParser(anonymousLimits)
   readonly #limits: ParserLimits
   #session: Session | undefined
-  /** Those of the app that the connection last authenticated for. */
+  /** The buffers of the app that the connection last authenticated for. */
   #buffers: AppBuffers
   readonly #pipeline = new Pipeline()
   /** The batches and other work that the connection has yet to resume from. */

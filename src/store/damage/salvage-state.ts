@@ -27,7 +27,7 @@ UPDATE volumes SET record = json_patch(json_remove(record, '$.last'), json_objec
 )) WHERE record ->> '$.last.number' IS NOT
   (SELECT max(number) FROM volume_snapshots WHERE volume_id = id);`
 
-/** These hold nothing that other rows do not. */
+/** Tables that hold nothing that other rows do not. */
 const derivedTables = ['audit_counts', 'volume_packs']
 
 /** The intact rows that `salvageState` drops with the damaged ones. It tries that in memory. */

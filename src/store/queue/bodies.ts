@@ -79,7 +79,7 @@ export class Bodies implements Disposable {
     const inode = namePattern.test(hash) ? inodeOf() : undefined
     if (inode === undefined) return
     const isIntact = await this.#threads.isIntact(path, hash, effort)
-    // It may have been replaced or removed meanwhile.
+    // The file may have been replaced or removed meanwhile.
     if (inodeOf() !== inode) return
     if (isIntact) this.damaged.markRepaired(hash)
     else this.damaged.add(hash, { reason: 'it does not match its hash', canRun: false })

@@ -62,7 +62,7 @@ export class RedisDb {
   #entryBytes = 0
   /** The changes that are being written. */
   #frozen = new Map<Bytes, Bytes | undefined>()
-  /** It has none of the rows that are changed above. */
+  /** The cache has none of the rows that are in `#active` or `#frozen`. */
   readonly #cache = new RowCache()
   #durable = initialPosition
   #sliced: SlicedWrite | undefined
@@ -271,7 +271,7 @@ export class RedisDb {
     if (entry.type === 'begin') {
       this.#writeBack.at = { ...at, epoch: index, leader: entry.leader, sequence: 0, hash }
     } else {
-      // It was computed from rows that another epoch or a missing pass has made obsolete.
+      // An entry is void if another epoch or a missing pass has made its input rows obsolete.
       if (entry.epoch !== at.epoch || entry.sequence !== at.sequence + 1) return false
       for (const [key, value] of changes) this.#change(key, value)
       this.#entryBytes += bytes.length

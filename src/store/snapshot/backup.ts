@@ -51,7 +51,7 @@ export interface BackupNotes {
   readonly missing: readonly string[]
   /** What else is left out. Each completes "the backup lacks". Older releases did not record it. */
   readonly gaps?: readonly string[]
-  /** Those of the `gaps` that concern only one app, by its name. */
+  /** The entries of `gaps` that concern only one app, by the app's name. */
   readonly gapsByApp?: Readonly<Record<string, readonly string[]>>
   /** Snapshots that were taken after the state, by the id of their volume. */
   readonly volumes?: Readonly<Record<string, StoredSnapshot>>

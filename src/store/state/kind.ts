@@ -17,7 +17,7 @@ export interface Kind {
   /** By table. Declare it as `DamagePolicies<typeof tables>`. */
   readonly damage: Readonly<Record<string, DamagePolicy>>
   readonly rules: Readonly<Record<string, Rule<never>>>
-  /** These become methods of `State`. */
+  /** The queries become methods of `State`. */
   readonly queries: (rows: Rows) => object
 }
 

@@ -69,7 +69,7 @@ export class Input implements Disposable {
 
   /** In raw mode, keys such as Ctrl-C reach the remote terminal as they are. */
   #takeTerminal(): void {
-    // These come first, or a signal could end the process while `stty` changes the terminal.
+    // The handlers come first, or a signal could end the process while `stty` changes the terminal.
     for (const signal of endingSignals) {
       process.once(signal, () => {
         this.#restoreTerminal()

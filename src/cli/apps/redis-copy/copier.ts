@@ -25,7 +25,7 @@ export interface CopyOptions {
 
 export interface Counts {
   copied: number
-  /** Those of the copied keys that took the place of another. */
+  /** The number of copied keys that replaced an existing key. */
   replaced: number
   kept: number
   /** Keys that expired or were deleted in the source before they were read. */

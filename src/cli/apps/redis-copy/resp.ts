@@ -27,7 +27,7 @@ export function failProtocol(): never {
   })
 }
 
-/** These three throw a reply that is an error. */
+/** This function and the next two throw a reply that is an error. */
 export function textOf(reply: Reply | undefined): Bytes {
   if (reply instanceof ErrorReply) throw reply
   return typeof reply === 'string' ? reply : failProtocol()

@@ -77,7 +77,7 @@ export function usageLines(items: readonly WireServiceUsage[]): string[] {
   return ['', ...formatTable(['SERVICE', 'RUNNING', 'MEMORY', 'CPU'], rows).split('\n')]
 }
 
-/** Those of the worst functions stand below the table, where a narrow terminal shows them. */
+/** The exceptions of the worst functions go below the table, where a narrow terminal shows them. */
 export function exceptionLines(items: readonly WireRankedFn[]): string[] {
   const thrown = items.filter(fn => fn.last_exception !== undefined).slice(0, exceptionsMax)
   const lines = thrown.map(fn => plainText(`${fn.function}: ${fn.last_exception}`))

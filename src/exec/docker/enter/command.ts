@@ -21,7 +21,7 @@ export interface EnteredOptions {
   readonly onOutput: OutputReceiver
   /** Whether the command lasts as long as its background processes. Otherwise they are stopped. */
   readonly awaitsBackground: boolean
-  /** Gets the reason if its processes could not be stopped. */
+  /** Gets the reason if the command's processes could not be stopped. */
   readonly onAbandoned: (reason: string) => void
 }
 
@@ -36,7 +36,7 @@ const backgroundGraceMs = 2000
 
 export class EnteredCommand {
   readonly input: CommandInput
-  /** Resolves when its output is delivered and its processes are gone. */
+  /** Resolves when the command's output is delivered and its processes are gone. */
   readonly ended: Promise<EnteredEnd>
   readonly #spawner: Spawner
   readonly #spawned: Spawned
@@ -74,14 +74,17 @@ export class EnteredCommand {
     this.ended = this.#supervise()
   }
 
-  /** Its input stays open meanwhile, so that it cannot take a part of a dump for the whole. */
+  /**
+   * The input stays open until the processes have stopped, so that the command cannot mistake part
+   * of a dump for the whole.
+   */
   async stop(graceMs: number): Promise<void> {
     await this.#stopProcesses(graceMs)
     this.#spawned.stream.destroy()
     await this.ended
   }
 
-  /** Returns whether there were any. */
+  /** Returns whether any process of the command was still running. */
   #stopProcesses(graceMs: number): Promise<boolean> {
     const { hasTerminal, onAbandoned } = this.#options
     // An interactive shell ignores SIGTERM.
@@ -147,7 +150,7 @@ export class EnteredCommand {
     return { kind: 'lost', reason: typeof state === 'string' ? state : 'it has no exit code' }
   }
 
-  /** Returns the reason if the daemon does not tell. */
+  /** Resolves to the state of the exec, or to an error message if the request fails. */
   #inspect() {
     const { id } = this.#spawned
     return this.#spawner.engine.request(docker => docker.getExec(id).inspect()).catch(messageOf)

@@ -4,7 +4,7 @@ export interface ProcessFacts {
   readonly pid: number
   readonly parentPid: number
   readonly session: number
-  /** Whether its environment has the variable that marks the command. */
+  /** Whether the process's environment has the variable that marks the command. */
   readonly isMarked: boolean
 }
 
@@ -34,9 +34,10 @@ export function membersOf(
 }
 
 /**
- * The same search for a shell in the container, without the rule for parents. Its arguments are the
- * marker, the known sessions and the signals. It prints `session N` for each process that it finds.
- * It uses only built-in commands, and relies on `read` dropping the NUL bytes between variables.
+ * The search of `membersOf` as a script for the container's shell, without the rule for parents.
+ * The arguments are the marker, the known sessions and the signals. The script prints `session N`
+ * for each process that it finds. It uses only built-in commands, and relies on `read` dropping the
+ * NUL bytes between variables.
  */
 export const signalScript = `marker=$1 sessions=$2 signals=$3
 inspect() { read -r stat 2>/dev/null <"$1/stat" && set -- \${stat##*) } && state=$1 session=$4; }

@@ -1,8 +1,8 @@
 /**
  * Reads the output of an exec with backpressure. Two seconds after the process has exited, Docker
- * discards what it has not sent yet, and still reports exit code 0. It also handles no other event
- * of the container until its last write is read. So the rest is read into memory as soon as the
- * process may be gone, however slow the receiver is.
+ * discards what it has not sent yet, and still reports exit code 0. Docker also handles no other
+ * event of the container until its last write is read. So the rest is read into memory as soon as
+ * the process may be gone, however slow the receiver is.
  */
 import type { Duplex } from 'node:stream'
 import type { OutputReceiver } from '../../process/child.ts'

@@ -77,7 +77,7 @@ export class CommandProcesses {
     return sessions.length > 0
   }
 
-  /** Returns the session of each process that it has found. */
+  /** Returns the session of each process of the command. */
   async #fromHost(signals: readonly Signal[]): Promise<number[]> {
     const { pid: initPid = 0 } = this.#spawner.container
     const all: ProcessFacts[] = []

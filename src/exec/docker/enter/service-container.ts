@@ -1,4 +1,4 @@
-/** The running container of an instance or a worker, as a place in which commands can run. */
+/** The running container of an instance or a worker, in which `fnd enter` runs commands. */
 import { FndError } from '../../../base/errors.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
 import type { StartSpec } from '../../driver.ts'
@@ -22,7 +22,7 @@ export interface EnterOptions
     Omit<EnteredOptions, 'hasTerminal' | 'onAbandoned'> {
   readonly words: readonly string[]
   readonly env: Readonly<Record<string, string>>
-  /** Without one, the command runs as the container's user. */
+  /** If absent, the command runs as the container's user. */
   readonly user?: string | undefined
   readonly terminal?: WindowSize | undefined
   readonly hasInput: boolean
@@ -41,9 +41,12 @@ export class ServiceContainer {
   isReady: boolean
   readonly #deps: EnterDeps
   readonly #spawner: Spawner
-  /** The id in it is unknown before the container exists, so no config can have this value. */
+  /** The marker contains the container's id, so no variable of the config can have its value. */
   readonly #marker: string
-  /** A scheduled command that a crash has interrupted must not run beside its repetition. */
+  /**
+   * Resolves when the commands from before a crash of fnd have stopped. A scheduled command that
+   * the crash has interrupted must not run beside its repetition.
+   */
   readonly #cleanedUp: Promise<void> | undefined
 
   constructor(deps: EnterDeps, container: Container, spec: StartSpec, instanceId: string) {

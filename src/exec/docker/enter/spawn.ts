@@ -1,4 +1,4 @@
-/** Starts a process in a running container, at a moment when no snapshot has that paused. */
+/** Starts a process in a running container, and waits while a snapshot has the container paused. */
 import type { Duplex } from 'node:stream'
 import type { ExecCreateOptions } from 'dockerode'
 import { FndError } from '../../../base/errors.ts'
@@ -32,7 +32,10 @@ const detachKeys = 'ctrl-^,ctrl-@,ctrl-_,ctrl-],ctrl-@,ctrl-^,ctrl-],ctrl-_'
 export class Spawner {
   readonly engine: Engine
   readonly container: Container
-  /** A pause has a timeout, so it must never find several starts ahead of it at the freezer. */
+  /**
+   * Starts run one at a time. A pause has a timeout, so it must never wait behind several starts
+   * for the freezer's lock.
+   */
   readonly #starts = new Serial()
 
   constructor(engine: Engine, container: Container) {

@@ -41,7 +41,7 @@ import { streamWindowBytes } from './upload.ts'
 const streamsMax = 128
 /** A reset frees its stream at once, but not the work that the request has started. */
 const handlersMax = 4 * streamsMax
-/** It reopens as data arrives, so that an upload that is not read does not stall the others. */
+/** The window reopens as data arrives, so that an unread upload does not stall the others. */
 const connectionWindowBytes = 32 * 1024 * 1024
 /** A head that exceeds its limit gets 431; by more than this, it ends the connection. */
 const headExcessMax = 128 * 1024

@@ -63,7 +63,7 @@ export interface FrameHead {
   readonly length: number
 }
 
-/** Its content is `bytes` from `from` to `to`, without padding and priority. */
+/** A frame's content is `bytes` from `from` to `to`, without padding and priority. */
 export interface Frame extends FrameHead {
   readonly bytes: Buffer
   readonly from: number

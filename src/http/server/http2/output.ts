@@ -33,7 +33,7 @@ export interface Outgoing {
   stalledMs: number
   /** The stream ends after `data`. */
   isLast: boolean
-  /** It is in one of the queues. */
+  /** The stream is in one of the output's queues. */
   isQueued: boolean
   /** All of it has been copied. */
   onSent(): void

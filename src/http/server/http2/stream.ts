@@ -57,7 +57,7 @@ export class Stream implements Outgoing, InterimSender {
   #upload: Upload | undefined
   /** An upload given up after a refusal. Failing its reader at once would cut the response. */
   #abandoned: Upload | undefined
-  /** It outlasts the upload, whose last bytes may still be unread. */
+  /** The share outlasts the upload, whose last bytes may still be unread. */
   #share: BufferShare | undefined
   #isMalformed = false
   #isSuccess = false

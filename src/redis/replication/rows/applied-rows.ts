@@ -43,7 +43,7 @@ for (const kind of ['lookup', 'listing'] as const) {
   }
 }
 
-/** These bound the time for which one call holds the event loop. */
+/** These limits bound the time for which one call holds the event loop. */
 const wordsMax = 1024
 const wordBytesMax = 1024
 const listingsMax = 32

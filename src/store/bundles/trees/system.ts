@@ -14,7 +14,7 @@ export function flush(dir: string, paths: readonly string[]): void {
     const isFlushed = fileSyscall('syncfs', fd) === 0
     closeSync(fd)
     if (isFlushed) return
-    // It is forbidden here, or some write failed. `fsync` tells whether that was one of these.
+    // `syncfs` is forbidden here, or some write failed. `fsync` shows whether one of `paths` did.
   }
   for (const path of paths) fsyncFile(path)
 }

@@ -33,7 +33,9 @@ export interface TreeOwner {
 export class Trees implements AsyncDisposable {
   readonly layout: Layout
   readonly #owner: TreeOwner
-  /** Its tasks never overlap, so a sweep sees no half-written object or half-built tree. */
+  /**
+   * The writer's tasks never overlap, so a sweep sees no half-written object or half-built tree.
+   */
   readonly #writer = new DiskThread()
   readonly #reader = new DiskThread()
   /** Commits and collections run one at a time, so that no tree loses its chosen base. */

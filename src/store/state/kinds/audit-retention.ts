@@ -28,7 +28,9 @@ export const dayMs = 86_400_000
 const perActorSince = 7
 /** Records that one entry drops, for each of the two limits. */
 const droppedMax = 100
-/** These change nothing and need no rights. They count apart, and get a tenth of the limit. */
+/**
+ * Actions that change nothing and need no rights. They count apart, and get a tenth of the limit.
+ */
 const minorActions = ['refused', 'session.create']
 const isMinor = `(action IN (${minorActions.map(action => `'${action}'`).join()}))`
 /** Without the plus signs, SQLite plans the query again for each set of values. */

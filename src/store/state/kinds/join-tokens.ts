@@ -56,7 +56,7 @@ const rules = {
 }
 
 const queries = (rows: Rows) => ({
-  /** Those that have not expired, oldest first. */
+  /** The tokens that have not expired, oldest first. */
   joinTokens: (nowMs: number) =>
     rows
       .all('SELECT * FROM join_tokens WHERE expires_ms > ? ORDER BY created_ms, id', nowMs)

@@ -51,7 +51,7 @@ const rules = {
   }),
 }
 
-/** It leaves out the tables that a backup itself changes. */
+/** The query leaves out the tables that a backup itself changes. */
 const sumsSql = `SELECT tbl, sum(sum) AS sum FROM row_sums WHERE tbl NOT IN (
   '', 'meta', 'offsite', 'last_backup', 'audit', 'audit_counts', 'deploy_locks',
   'volumes', 'volume_snapshots', 'volume_packs'

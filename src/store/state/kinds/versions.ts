@@ -35,7 +35,7 @@ export interface Version {
   readonly isCurrent: boolean
   /** The last version that served before this one, and the target of a rollback; 0 for none. */
   readonly previous: number
-  /** Its share of the calls. The current version gets the remainder. */
+  /** The version's share of the calls. The current version gets the remainder. */
   readonly percent: number
   readonly content: VersionContent
   /** Undefined for a version that an older release has stored. It uses the current ones. */
@@ -74,7 +74,7 @@ export type Traffic = is.Fields<typeof trafficShape>
 const trafficShape = {
   id: is.text,
   atMs: is.count,
-  /** These replace all shares. A version with 100 becomes the current one. */
+  /** The list replaces all shares. A version with 100 becomes the current one. */
   shares: is.array(is.object({ version: is.count, percent })),
 }
 
