@@ -30,7 +30,7 @@ export interface GlobalOptions extends ContextFlags {
   readonly wait?: unknown
   readonly check?: unknown
   readonly json?: boolean
-  /** Such a restart promises only that the old instances stop. */
+  /** A restart with `--stop-first` promises only that the old instances stop. */
   readonly stopFirst?: boolean
   readonly yes?: boolean
   readonly watch?: boolean

@@ -99,7 +99,7 @@ export class Recorder implements CallObserver {
     this.#countError(tally, fn.id, code)
   }
 
-  /** Such a call is neither a call nor an error of the function. */
+  /** A rate-limited request counts as neither a call nor an error of the function. */
   rateLimited(fn: FnRoute['fn'], calls: number): void {
     this.#deps.history.tallyOf(fn.id, fn.appId).rateLimited += calls
   }

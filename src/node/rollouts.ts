@@ -143,7 +143,7 @@ function lacksStart(
   return isStopped(route.fn) || reports.every(({ state }) => state !== 'ready')
 }
 
-/** Such a node still tries new instances while it serves, but its workers have stopped. */
+/** A lone node that stops still tries new instances while it serves, but has no workers left. */
 function stopsAlone({ lifecycle, balancing }: RolloutsDeps): boolean {
   return lifecycle.isStopping && balancing.balancer.isAlone
 }

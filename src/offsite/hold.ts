@@ -12,8 +12,8 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import { isSystemError } from '../linux/errors.ts'
 
 /**
- * Its time of modification is the last time at which the node knew a leader. It lists the last
- * downtimes, because the node may restart again before the bucket can be read.
+ * The file's time of modification is the last time at which the node knew a leader. The file lists
+ * the last downtimes, because the node may restart again before the bucket can be read.
  */
 const fileName = 'offsite-heartbeat'
 const isDowntimes = is.array(is.tuple(is.number, is.number))

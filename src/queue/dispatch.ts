@@ -65,7 +65,7 @@ export interface Placement {
 interface Lane {
   leases: number
   readonly aborted: Set<Lease>
-  /** Their attempts have ended, and the results are on their way into the log. */
+  /** Leases whose attempts have ended, and whose results are on their way into the log. */
   readonly recording: Set<Lease>
   /** The queue position of the last call that was considered. */
   cursor: string

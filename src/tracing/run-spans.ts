@@ -53,7 +53,7 @@ export class RunSpans implements CallObserver {
   refused(call: ActiveCall, code: ErrorCode): void {
     const known = this.#calls.get(call)
     this.#calls.delete(call)
-    // Such an attempt has not happened; it is granted again.
+    // An attempt with a transient refusal has not happened; it is granted again.
     if (call.request.attempt && transientRefusals.has(code) && known === undefined) return
     const traced = known ?? this.#begin(call)
     const error = code === 'client-gone' || code === 'call-moved' ? undefined : code

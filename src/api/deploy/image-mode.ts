@@ -45,7 +45,7 @@ export async function detectMode(
   { app, fn, input }: UnknownImage,
 ): Promise<ImageMode> {
   const { state, tryStart } = deps
-  // This comes first, so that a working function never gets the wider rights of a service.
+  // The image is tried as a function first, so that a working one never gets a service's rights.
   const asFunction = await tryStart(app, withoutEffects(fn)).catch(keepOperational)
   if (!(asFunction instanceof FndError)) return { servesHttp: false }
   const fallBack = (reason: string, error = asFunction): ImageMode => {

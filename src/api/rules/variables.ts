@@ -48,7 +48,10 @@ export const portReferences: Rule = (transition, facts) => {
   })
 }
 
-/** Such a `REDIS_URL` often comes from a developer's env file. One that stays is meant. */
+/**
+ * A `REDIS_URL` that hides the app's own Redis often comes from a developer's env file. One that
+ * was already set is taken as intended.
+ */
 export const hiddenRedis: Rule = transition => {
   const { before, after } = withoutRestore(transition)
   const urlsOf = (state: AppState) =>

@@ -29,7 +29,7 @@ export function addRecover(program: CliCommand): void {
       const dataDir = resolve(options.data)
       const { inspectData, recoverData } = await import('../../backup/offline.ts')
       const found = await inspectData(dataDir)
-      // This comes before the prompt, because operators decline it to copy the files first.
+      // Orphans stop before the prompt, because operators decline it to copy the files first.
       const { stopOrphansOf } = await import('../service/orphans.ts')
       await stopOrphansOf(session, dataDir)
       session.terminal.note(warningText(found, dataDir))

@@ -9,7 +9,7 @@ export const isSample = is.object({
   tp: is.number,
   node: is.text,
   func: is.text,
-  /** Their mean wait in seconds. */
+  /** The mean wait of the calls, in seconds. */
   wait: is.number,
 })
 

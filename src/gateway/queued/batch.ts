@@ -46,7 +46,7 @@ function submissionFrom(line: string, where: string, context: BatchContext): Sub
     const rule = `is not a known field; use ${fields.join(', ')}`
     throw invalidField(`${where}: ${unknown.slice(0, 64)}`, rule)
   }
-  // Such an escape has no bytes. Python writes it for input that was not UTF-8.
+  // Half of a surrogate pair has no bytes. Python writes one for input that was not UTF-8.
   const broken = fields.find(name => typeof given[name] === 'string' && !given[name].isWellFormed())
   if (broken !== undefined) {
     const rule = 'has half of a surrogate pair, such as \\udcfc; send bytes as body_base64'

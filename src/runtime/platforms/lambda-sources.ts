@@ -39,7 +39,7 @@ export function takesSqs(handler: unknown, { FND_LAMBDA_EVENT: given }: Env): bo
   return readsOnlyRecords(String(handler))
 }
 
-/** Such a handler has no use for any other event. The code is as the runtime prints it. */
+/** A handler that reads only `Records` needs no other event. `code` is as the runtime prints it. */
 function readsOnlyRecords(code: string): boolean {
   const [head, first = ''] = /^[^(]*\((\{[^}]*\}|\w+)/.exec(code) ?? []
   if (head === undefined) return false

@@ -8,7 +8,7 @@ import { type FrameKind, frameKinds, makeFrame } from '../frames.ts'
 import type { MethodCall, MethodRequest } from '../methods.ts'
 import type { Link } from '../transport.ts'
 
-/** Such a node closes the connection on a frame that is much longer. */
+/** A node of protocol 1 closes the connection on a frame that is much longer. */
 const messageBytesMax = 9 * 1024 * 1024
 
 function frameOf(kind: FrameKind, id: number, message: Uint8Array): Uint8Array {

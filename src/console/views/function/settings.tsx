@@ -47,7 +47,7 @@ export function Settings({ name, fn, limitsMemory }: SettingsProps & { limitsMem
 
 function effectiveText(fn: RunningFn, limit: Limit, limitsMemory: boolean): string | undefined {
   if (limit.flag === 'memory' && !limitsMemory) return 'No limit'
-  // Their defaults depend on the code and on volumes.
+  // The defaults of these two limits depend on the code and on volumes.
   if (limit.flag === 'concurrency') return `${fn.concurrency} per instance`
   if (limit.flag === 'max-instances') return String(fn.max_instances ?? 'No limit')
   const text = textOf(fn, limit)
