@@ -210,7 +210,11 @@ export class Runner {
   endOf(call: ActiveCall): Promise<CallEnd> {
     const replace = (id: InstanceId) =>
       this.#slots.replace(id, this.#now() >= call.deadlineMs, this.#now())
-    return endOf(call, this.#options.instances, id => this.pool.changePool(() => replace(id)) === true)
+    return endOf(
+      call,
+      this.#options.instances,
+      id => this.pool.changePool(() => replace(id)) === true,
+    )
   }
 
   /** Fails a call that has no slot. */

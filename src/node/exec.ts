@@ -339,7 +339,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         }
       // A running instance of the same image and settings shows all that a trial would.
       const isPinnedFunction = !spec.isService && !!spec.digest && !driver.takes(spec.image)
-      if (isPinnedFunction && runner.pool.holdingOf(spec.key).ready > 0) return { servesHttp: false }
+      if (isPinnedFunction && runner.pool.holdingOf(spec.key).ready > 0)
+        return { servesHttp: false }
       const trialDeps = { starter, newId, memory, kept: keptTrials }
       const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
       using _names = deps.networks().planNames(app.id, siblings)

@@ -7,7 +7,7 @@ import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { never } from '../store/queue/rows.ts'
 import { Dispatch, type Grant, type Lease, type Placement } from './dispatch.ts'
-import { nextLimit, burstAt, unlimited } from './pacing/pace.ts'
+import { burstAt, nextLimit, unlimited } from './pacing/pace.ts'
 import type { AttemptReport, ConsumerPort } from './ports.ts'
 
 export interface QueueLeaderDeps {

@@ -192,7 +192,9 @@ export class ServiceOrder implements StartOrder, Disposable {
     if (!isKeptWarm(route.fn) || !specs.needsInstances(route)) return true
     const { key } = invocations.specOf(route)
     const isHere =
-      roleOf(route.fn) === 'client' ? runner.pool.holdingOf(key).ready > 0 : runner.pool.tcpPortsOf(key)
+      roleOf(route.fn) === 'client'
+        ? runner.pool.holdingOf(key).ready > 0
+        : runner.pool.tcpPortsOf(key)
     return Boolean(isHere) || this.#peersOf(route).some(one => one.free + one.running > 0)
   }
 

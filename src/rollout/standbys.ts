@@ -2,9 +2,9 @@
 import { FndError } from '../base/errors.ts'
 import { contain, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
+import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { VolumeAccess } from '../exec/parts.ts'
 import type { Holding } from '../exec/pool/holding.ts'
-import type { ManagedPool } from '../exec/managed-pool.ts'
 import {
   hasReplacedOn,
   type Rollout,

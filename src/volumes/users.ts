@@ -156,7 +156,8 @@ export class FunctionUsers implements VolumeUsers {
     const { runner } = exec
     for (const spec of this.members.of(name).map(route => exec.specs.of(route))) {
       await (exec.driver.takes(spec.image) ? exec.driver : exec.docker.driver).prepare(spec)
-      if (runner.pool.needMbOf(spec) > runner.pool.limits.memoryMbMax) throw new FndError('node-too-small')
+      if (runner.pool.needMbOf(spec) > runner.pool.limits.memoryMbMax)
+        throw new FndError('node-too-small')
     }
     if ((await this.fittingNodes(name))?.includes(cluster.nodeId) === false) {
       throw new FndError('volume-refused', {

@@ -16,8 +16,8 @@ import {
   pauseVersion,
   readAnswer,
 } from '../../src/redis/replication/messages.ts'
-import { RedisReplica } from '../../src/redis/replication/replica.ts'
 import type { EpochStart, PassOutput } from '../../src/redis/replication/passes.ts'
+import { RedisReplica } from '../../src/redis/replication/replica.ts'
 import { catchUp, type Secondary } from '../../src/store/machine.ts'
 import { type Bytes, positionKey, Reader, toBuffer } from '../../src/store/redis/codec.ts'
 import { RedisDb } from '../../src/store/redis/db.ts'

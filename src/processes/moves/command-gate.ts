@@ -114,9 +114,7 @@ export class CommandGate {
   #servedApps(): string[] {
     const { state, store, nodeId } = this.#cluster
     const volumes = state.volumes().filter(({ home }) => home === nodeId)
-    const routes = this.#pool
-      .runningSpecs()
-      .flatMap(({ fnId }) => store.routes.fnById(fnId) ?? [])
+    const routes = this.#pool.runningSpecs().flatMap(({ fnId }) => store.routes.fnById(fnId) ?? [])
     return [
       ...volumes.map(({ name }) => name.slice(0, name.indexOf('/'))),
       ...routes.filter(({ fn }) => hasPrivatePorts(fn)).map(({ app }) => app.name),

@@ -22,8 +22,8 @@ import {
   pauseVersion,
   type StreamHello,
 } from './messages.ts'
+import type { EpochStart, InlineChanges, PassInput, PassOutput, StreamMessage } from './passes.ts'
 import type { Apps } from './rows/spaces.ts'
-import type { EpochStart, InlineChanges, StreamMessage, PassInput, PassOutput } from './passes.ts'
 
 export interface ExecutorThread {
   /** Runs one pass, whose output arrives in a later turn of the event loop. */

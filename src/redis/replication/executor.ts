@@ -27,6 +27,7 @@ import {
   type Publication,
   readOperation,
 } from './messages.ts'
+import type { EpochStart, InlineChanges, PassInput, PassOutput } from './passes.ts'
 import {
   bytesOf,
   checkAnswerSize,
@@ -39,7 +40,6 @@ import { Overlay } from './rows/overlay.ts'
 import type { StoredRows } from './rows/ranges.ts'
 import { type Apps, Spaces } from './rows/spaces.ts'
 import { Sweeper } from './sweeper.ts'
-import type { EpochStart, InlineChanges, PassInput, PassOutput } from './passes.ts'
 import { UnservedWaiters } from './unserved-waiters.ts'
 import { applyWatches } from './watches.ts'
 

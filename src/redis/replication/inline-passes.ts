@@ -14,9 +14,9 @@ import { LongWork, leaveToExecutor, smallWork, type WorkLimits } from '../data/w
 import type { ExecutionLimits, Protocol, Request, Rows } from '../types.ts'
 import { type ContextPorts, RequestContext } from './context.ts'
 import { type Batch, type Counts, encodeAnswer, readOperation } from './messages.ts'
+import type { InlineChanges, StreamMessage } from './passes.ts'
 import { replyTo } from './rows/applied-rows.ts'
 import { type Apps, type Space, savedSpace, spaceKey } from './rows/spaces.ts'
-import type { InlineChanges, StreamMessage } from './passes.ts'
 
 /** None of them can give a blocked client an element, which it must get before any other. */
 const commands = new Set(

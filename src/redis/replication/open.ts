@@ -13,12 +13,12 @@ import type { ExecutionLimits, Session } from '../types.ts'
 import type { ExecutorThread, ThreadEvents } from './epoch.ts'
 import type { LocalReadsDeps } from './local-reads.ts'
 import { LongThreads } from './long/threads.ts'
+import type { EpochStart } from './passes.ts'
 import { RedisReplica } from './replica.ts'
 import { type Apps, keyIn, spaceKey, usedBytesIn } from './rows/spaces.ts'
 import type { Sessions, SessionsDeps } from './sessions.ts'
 import { startRedisThread, type ThreadOptions } from './thread-client.ts'
 import { buffersOf } from './thread-messages.ts'
-import type { EpochStart } from './passes.ts'
 
 export interface RedisKeysDeps
   extends Pick<SessionsDeps, 'whenRoom' | 'onFault'>,

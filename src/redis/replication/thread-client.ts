@@ -4,9 +4,9 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import type { BatchName } from '../../store/redis/entry.ts'
 import type { OnFault } from '../types.ts'
 import type { LongResult } from './long/run.ts'
+import type { EpochStart, PassOutput } from './passes.ts'
 import { type FromThread, failedCount, type ToThread } from './thread-messages.ts'
 import { executorThreadUrl } from './thread-source.ts'
-import type { EpochStart, PassOutput } from './passes.ts'
 
 export interface ThreadOptions {
   readonly path: string

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { nextLimit, burstAt, unlimited } from '../../../src/queue/pacing/pace.ts'
+import { burstAt, nextLimit, unlimited } from '../../../src/queue/pacing/pace.ts'
 import { Pressure, pressureFrom } from '../../../src/queue/pacing/pressure.ts'
 import { until } from '../../until.ts'
 

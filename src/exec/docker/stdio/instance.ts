@@ -81,7 +81,11 @@ export function startPerCallInstance(options: StdioInstanceOptions): Instance {
     void container.removed.then(() => running.delete(container))
     if (signal.aborted) void container.remove()
     else signal.addEventListener('abort', () => void container.remove(), { once: true })
-    return { stdin: stdinOf(container.streams.stdin), stdout: stdio.stdout, exited: container.exited }
+    return {
+      stdin: stdinOf(container.streams.stdin),
+      stdout: stdio.stdout,
+      exited: container.exited,
+    }
   }
   const bridge = new Bridge(spec, options.limits, { kind: 'cold', oneShot: { run } })
   const stopped = Promise.withResolvers<Exit>()
