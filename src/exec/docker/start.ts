@@ -47,7 +47,7 @@ async function timeoutError({ engine, container }: SocketWait): Promise<FndError
     }
     if (!(cause instanceof DockerError || cause instanceof FndError)) throw cause
   }
-  const { tail } = container
+  const { tail } = container.streams
   return new FndError('init-timeout', tail === '' ? {} : { detail: tail })
 }
 
