@@ -72,7 +72,7 @@ export interface ExecNodeDeps {
   readonly redis: Pick<RedisNode, 'connect'>
   readonly ports: Pick<LazyPorts, 'connect' | 'finishRequests'>
   readonly volumes: LazyVolumes
-  /** These three are not called before the node has been built. */
+  /** This function and the next two are not called before the node has been built. */
   readonly networks: () => Pick<AppNetworks, 'connect' | 'planNames'>
   readonly balancer: () => Balancer
   readonly lifecycle: () => Pick<NodeLifecycle, 'isStopping' | 'isUpgrading'>
@@ -252,6 +252,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     hasReplacedOn(route, store.identity.nodeId) ? withoutRollout(route) : route
   const invocations = new Invocations({
     runner,
+    pool: runner.pool,
     specOf(route) {
       const spec = specs.of(here(route))
       // Another key retires the instances of a function that stops, or of a volume that closes.
@@ -332,10 +333,14 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       const postponed = postponeTrial(spec)
       if (postponed !== undefined) return postponed
       if (spec.isService && stopsFirst(fn) && store.routes.fnById(fn.id) !== undefined)
-        return { isApp: true, skipped: 'with stop-first, it must not run beside its old version' }
+        return {
+          servesHttp: true,
+          skipped: 'with stop-first, it must not run beside its old version',
+        }
       // A running instance of the same image and settings shows all that a trial would.
       const isPinnedFunction = !spec.isService && !!spec.digest && !driver.takes(spec.image)
-      if (isPinnedFunction && runner.holdingOf(spec.key).ready > 0) return { isApp: false }
+      if (isPinnedFunction && runner.pool.holdingOf(spec.key).ready > 0)
+        return { servesHttp: false }
       const trialDeps = { starter, newId, memory, kept: keptTrials }
       const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
       using _names = deps.networks().planNames(app.id, siblings)

@@ -1,11 +1,11 @@
-/** Tracks the release commands that run on this node, so that any node can show and abort them. */
+/** Tracks the release commands and jobs on this node, so that any node can show and abort them. */
 
 import * as is from '../base/shape.ts'
 import { inBody, inHead } from '../cluster/link/formats.ts'
 import { type GatherResult, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Warning } from '../model/health.ts'
-import { isOneShot } from '../model/images/service.ts'
+import { runsOnce } from '../model/images/service.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ReleaseControl, RunningRelease } from './types.ts'
@@ -89,11 +89,12 @@ function warningOf({ route, startedMs, clientGone }: Release): Warning | undefin
   const ageMs = performance.now() - startedMs
   const effects = [
     ...(clientGone.aborted ? ['its deploy was interrupted'] : []),
-    ...(hasVolume(route) && !isOneShot(route.fn) ? ['it holds the volume, so requests wait'] : []),
+    ...(hasVolume(route) && !runsOnce(route.fn) ? ['it holds the volume, so requests wait'] : []),
   ]
   if (effects.length === 0 && ageMs < quietMs) return undefined
   const path = `${route.app.name}/${route.fn.name}`
-  const fact = `the release command of ${path} has been running for ${Math.round(ageMs / 1000)} s`
+  const subject = runsOnce(route.fn) ? `the job ${path}` : `the release command of ${path}`
+  const fact = `${subject} has been running for ${Math.round(ageMs / 1000)} s`
   return {
     code: 'release-running',
     message: [fact, ...effects].join('; '),

@@ -33,7 +33,10 @@ export interface Lease extends Grant, Owner {
   readonly readiness: Readiness | undefined
   /** The token is void. The lease stays until the log records that, to prevent a second grant. */
   isLost: boolean
-  /** Its result is not wanted. It keeps its slot and its key until the attempt has ended. */
+  /**
+   * The attempt's result is not wanted. The lease keeps its slot and its key until the attempt has
+   * ended.
+   */
   isAborted: boolean
 }
 
@@ -43,7 +46,7 @@ export interface LaneLimits {
   readonly hasOwnRunningMax?: boolean
   readonly startIntervalMs?: number | undefined
   readonly isPaused?: boolean
-  /** Its calls can only fail, so they do not wait for their time. */
+  /** The calls of a deleted function can only fail, so they do not wait until they are due. */
   readonly isDeleted?: boolean
   /** Workers outside fnd may take the calls behind the first `runningMax`. */
   readonly isOffered?: boolean
@@ -62,7 +65,7 @@ export interface Placement {
 interface Lane {
   leases: number
   readonly aborted: Set<Lease>
-  /** Their attempts have ended, and the results are on their way into the log. */
+  /** Leases whose attempts have ended, and whose results are on their way into the log. */
   readonly recording: Set<Lease>
   /** The queue position of the last call that was considered. */
   cursor: string
@@ -91,7 +94,7 @@ export class Dispatch {
   readonly #placement: Placement
   readonly #leases = new Map<string, Lease>()
   readonly #lanes = new Map<string, Lane>()
-  /** Lanes that may have a call to give out, in the order of their turns. */
+  /** Lanes that may have a call to give out, in the order in which they are served. */
   readonly #ready = new Set<string>()
   /** Lanes whose next call is delayed, and until when. */
   readonly #sleeping = new Map<string, number>()
@@ -147,9 +150,9 @@ export class Dispatch {
   grant(nowMs: number, max: number): readonly Lease[] {
     const granted: Lease[] = []
     const share = Math.ceil(max / this.#ready.size)
-    let turns = Math.min(max, this.#ready.size)
+    let lanesLeft = Math.min(max, this.#ready.size)
     for (const fnId of this.#ready) {
-      if (turns-- === 0 || granted.length >= max) break
+      if (lanesLeft-- === 0 || granted.length >= max) break
       this.#ready.delete(fnId)
       this.#sleeping.delete(fnId)
       this.#grantFromLane(fnId, nowMs, Math.min(max, granted.length + share), granted)
@@ -275,7 +278,7 @@ export class Dispatch {
     if (lease.isAborted) {
       lane.aborted.delete(lease)
       lane.cursor = ''
-      // It may have been redriven to another function meanwhile.
+      // The call may have been redriven to another function meanwhile.
       this.wake(this.#queue.call(lease.id)?.fnId ?? lease.fnId)
     } else if (how === 'returned') {
       lane.cursor = ''

@@ -32,7 +32,7 @@ import type { ListStarts } from './waiting-starts.ts'
 
 export interface OrderDeps {
   readonly cluster: ClusterParts
-  /** These two are built after this part. */
+  /** `exec` and `balancer` are built after this part. */
   readonly exec: () => ExecParts
   readonly balancer: () => Pick<Balancer, 'explain'>
   readonly listStarts: ListStarts
@@ -48,14 +48,14 @@ interface LocalProcess {
 
 /** How far one awaited server must have come. */
 interface Demand {
-  /** Those of the client itself, and of the jobs and sleeping services between the two. */
+  /** The milestones that the client demands, and the jobs and sleeping services between the two. */
   readonly milestones: readonly Milestone[]
   /** The names of the server's own servers. */
   readonly upstream: readonly string[]
 }
 
 interface Servers {
-  /** They include the servers of those that do not keep running. */
+  /** The servers to wait for, including the servers of services that do not keep running. */
   readonly awaited: readonly FnRoute[]
   readonly declared: ReadonlySet<FnRoute>
   readonly demands: ReadonlyMap<FnRoute, Demand>
@@ -102,7 +102,7 @@ export class ServiceOrder implements StartOrder, Disposable {
     if (!spec.isService || exec.docker.driver.survivors.hasProcess(spec, process)) return undefined
     const { awaited, declared, demands, all } = this.#serversOf(spec, 'start')
     const startMsOf = (route: FnRoute) => startTimeoutMsOf(exec.invocations.specOf(route))
-    // They may have to start one after the other.
+    // The servers may have to start one after the other.
     const waitMsMax = all.reduce((sum, route) => sum + startMsOf(route), 0)
     const stageOf = (name: string) => starts.find(({ fn }) => fn === name)?.stage ?? 'starting'
     const isFarEnough = (route: FnRoute): boolean => {
@@ -165,7 +165,7 @@ export class ServiceOrder implements StartOrder, Disposable {
     const { cluster } = this.#deps
     const exec = this.#deps.exec()
     const { key, volume, isService, isStopped } = exec.invocations.specOf(route)
-    const { starting, hasFailed } = exec.runner.holdingOf(key)
+    const { starting, hasFailed } = exec.runner.pool.holdingOf(key)
     const peers = this.#peersOf(route)
     // A change of the app's config replaces a server and its clients at the same time.
     if (
@@ -192,7 +192,9 @@ export class ServiceOrder implements StartOrder, Disposable {
     if (!isKeptWarm(route.fn) || !specs.needsInstances(route)) return true
     const { key } = invocations.specOf(route)
     const isHere =
-      roleOf(route.fn) === 'client' ? runner.holdingOf(key).ready > 0 : runner.tcpPortsOf(key)
+      roleOf(route.fn) === 'client'
+        ? runner.pool.holdingOf(key).ready > 0
+        : runner.pool.tcpPortsOf(key)
     return Boolean(isHere) || this.#peersOf(route).some(one => one.free + one.running > 0)
   }
 
@@ -224,7 +226,7 @@ export class ServiceOrder implements StartOrder, Disposable {
   #localProcesses(): LocalProcess[] {
     const { runner, driver } = this.#deps.exec()
     return [
-      ...runner.runningSpecs().map(spec => ({ spec, purpose: 'instance' as const })),
+      ...runner.pool.runningSpecs().map(spec => ({ spec, purpose: 'instance' as const })),
       ...driver.records.workers().map(spec => ({ spec, purpose: 'worker' as const })),
     ]
   }
@@ -281,7 +283,7 @@ export class ServiceOrder implements StartOrder, Disposable {
     try {
       return { name, annotations, config: this.#deps.variablesOf(spec) }
     } catch (cause) {
-      // Its start reports a secret that cannot be decrypted.
+      // The start of the service reports a secret that cannot be decrypted.
       ignoreOperational(cause)
       return { name, annotations, config: spec.env }
     }

@@ -69,7 +69,10 @@ export class LocalServices {
     if (route && specs.of(route).key === specs.of({ app, fn }).key) this.#applyFailedTrial(route)
   }
 
-  /** Those that were deployed after a failed trial here, and have not started or changed since. */
+  /**
+   * The functions that were deployed after a failed trial here, and have not started or changed
+   * since.
+   */
   unstartedIds(): string[] {
     const { cluster, exec } = this.#deps
     return [...this.#unstartedKeys].flatMap(([fnId, key]) => {
@@ -120,7 +123,7 @@ export class LocalServices {
         version: one.id?.split('@')[1] ?? '',
         instances: history.report(exec.invocations.specOf(one).key, nowMs),
       })),
-      unanswered: exec.runner.unansweredRequestOf(spec.key),
+      unanswered: exec.runner.pool.unansweredRequestOf(spec.key),
       startWait: exec.starter
         .underWay()
         .find(one => one.spec.fnId === fnId && one.ageMs >= quietStartMs)?.reason,
@@ -133,7 +136,7 @@ export class LocalServices {
     const { cluster, exec } = this.#deps
     if (cluster.safeMode.isOn) return safeModeObstacle
     if (!exec.specs.isLocal(route)) return undefined
-    if (exec.runner.holdingOf(spec.key).roomMb >= spec.memoryMb) return undefined
+    if (exec.runner.pool.holdingOf(spec.key).roomMb >= spec.memoryMb) return undefined
     const quota = Number.isFinite(quotaMbOf(route.app)) ? " within the app's memory quota" : ''
     return `no node has memory for an instance${quota}`
   }
@@ -144,7 +147,7 @@ export class LocalServices {
     const refusal = exec.volumes.refusalOf(volume)
     if (refusal === undefined) return undefined
     if (refusal.code !== 'volume-busy') return { isBusy: false, reason: refusal.message }
-    return { isBusy: true, reason: 'a change, a release command or a move holds its volume' }
+    return { isBusy: true, reason: 'a change, a job, a release command or a move holds its volume' }
   }
 
   /** A service that may sleep is started after a repair or `fnd start`, to show whether it runs. */

@@ -55,6 +55,7 @@ type Question = is.Infer<typeof isQuestion>
 const isReport = is.object({
   ready: is.optional(
     is.object({
+      /** Nodes of earlier releases know `servesHttp` under this name, so it stays between nodes. */
       isApp: is.boolean,
       status: is.optional(is.number),
       database: is.optional(is.text),
@@ -72,11 +73,12 @@ const isReport = is.object({
   mayStayPrivate: is.optional(is.boolean),
 })
 type Report = is.Infer<typeof isReport>
+type ReadyReport = NonNullable<Report['ready']>
 
 const startResultMethod = new PeerMethod('service.start-result', {
   request: inHead(isQuestion),
   response: inBody(isReport),
-  // It includes the search for a database.
+  // The response may have to wait for the search for a database.
   timeoutMs: 5000,
 })
 
@@ -140,7 +142,7 @@ export class StartResults {
       awaitsRollout ||= reports.some(one => one.mayStayPrivate)
       if (!awaitsRollout && (isLeftToRollout || route.rollout?.failure)) return undefined
       const ready = reports.find(one => one.ready)?.ready
-      if (ready !== undefined) return ready
+      if (ready !== undefined) return resultOf(ready)
       const error = reports.find(one => one.error)?.error
       if (error !== undefined) throw new FndError(error.code, error)
       if (route.rollout?.failure) return undefined
@@ -175,15 +177,15 @@ export class StartResults {
     const { ready, failed } = this.#last.get(fnId) ?? {}
     if (route === undefined || (isRepair && (ready || !failed))) return {}
     const oldKey = specs.of(route).key
-    const old = runner.holdingOf(oldKey)
+    const old = runner.pool.holdingOf(oldKey)
     const mayStayPrivate =
-      runner.tcpPortsOf(oldKey)?.speaksHttp === false && !refusesVisitors(route.fn)
+      runner.pool.tcpPortsOf(oldKey)?.speaksHttp === false && !refusesVisitors(route.fn)
     const isOldFailing = old.ready === 0 && old.hasFailed
     const base: Report = route.rollout
       ? { previous: isOldFailing ? 'failing' : 'other', mayStayPrivate }
       : {}
     const spec = specs.of(withoutRollout(route))
-    const holding = runner.holdingOf(spec.key)
+    const holding = runner.pool.holdingOf(spec.key)
     if (ready?.key === spec.key && (holding.ready > 0 || ready.atMs >= sinceMs))
       return {
         ...base,
@@ -199,7 +201,7 @@ export class StartResults {
     }
     if (route.rollout !== undefined) return base
     const isWaiting = this.#startOnHome(route, spec)
-    const { starting, hasFailed, roomMb } = runner.holdingOf(spec.key)
+    const { starting, hasFailed, roomMb } = runner.pool.holdingOf(spec.key)
     // After a failure, the pool pauses before the next start.
     return { isPending: isWaiting || starting > 0 || (hasFailed && roomMb >= spec.memoryMb) }
   }
@@ -217,12 +219,17 @@ export class StartResults {
     return refusal?.code === 'volume-busy'
   }
 
-  async #inspect({ fn }: FnRoute, { key }: FnSpec): Promise<Omit<StartResult, 'status'>> {
+  async #inspect({ fn }: FnRoute, { key }: FnSpec): Promise<ReadyReport> {
     const { runner, driver } = this.#exec
-    const tcp = runner.tcpPortsOf(key)
-    const isApp = !hasPrivatePorts(fn) || tcp?.speaksHttp === true || tcp?.refusesCalls === false
-    return { isApp, database: await driver.records.findDatabase(key) }
+    const tcp = runner.pool.tcpPortsOf(key)
+    const servesHttp =
+      !hasPrivatePorts(fn) || tcp?.speaksHttp === true || tcp?.refusesCalls === false
+    return { isApp: servesHttp, database: await driver.records.findDatabase(key) }
   }
+}
+
+function resultOf({ isApp, ...rest }: ReadyReport): StartResult {
+  return { servesHttp: isApp, ...rest }
 }
 
 /** fnd repeats the other starts by itself, once the volume is open or there is memory. */

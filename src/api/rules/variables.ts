@@ -20,7 +20,7 @@ interface Variable {
   readonly fnId: string
   readonly kind: 'config' | 'secrets'
   readonly name: string
-  /** It is encrypted in a secret. */
+  /** For a secret, this is the encrypted value. */
   readonly value: string
 }
 
@@ -48,7 +48,10 @@ export const portReferences: Rule = (transition, facts) => {
   })
 }
 
-/** Such a `REDIS_URL` often comes from a developer's env file. One that stays is meant. */
+/**
+ * A `REDIS_URL` that hides the app's own Redis often comes from a developer's env file. One that
+ * was already set is taken as intended.
+ */
 export const hiddenRedis: Rule = transition => {
   const { before, after } = withoutRestore(transition)
   const urlsOf = (state: AppState) =>
@@ -93,7 +96,7 @@ function reachedIn({ fns }: Transition): string[] {
   return fns.flatMap(({ after }) => after?.fn.id ?? [])
 }
 
-/** Those of the app, and of these functions. */
+/** The variables of the app, and of the given functions. */
 function variablesOf(state: AppState, fnIds: Iterable<string>): Variable[] {
   return ['', ...fnIds].flatMap(fnId => {
     const { config = {} } = fnId === '' ? state.app : (state.fns.get(fnId)?.wanted ?? {})

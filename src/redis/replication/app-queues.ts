@@ -7,7 +7,7 @@ import type { Batch } from './messages.ts'
 export interface Queued {
   readonly stream: number
   readonly batch: Batch
-  /** Its client has disconnected, so its watch and its wait end once it has run. */
+  /** The client has disconnected, so its watch and its wait end once the batch has run. */
   hasLeft: boolean
 }
 
@@ -135,7 +135,7 @@ export class AppQueues {
     return app
   }
 
-  /** Returns the app whose turn it is, among those that have work. */
+  /** Returns the app that runs next, among those that have work. */
   next(hasWork: (app: AppQueue) => boolean): AppQueue | undefined {
     let least: AppQueue | undefined
     for (const app of this.#active) {

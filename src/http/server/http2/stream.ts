@@ -57,7 +57,7 @@ export class Stream implements Outgoing, InterimSender {
   #upload: Upload | undefined
   /** An upload given up after a refusal. Failing its reader at once would cut the response. */
   #abandoned: Upload | undefined
-  /** It outlasts the upload, whose last bytes may still be unread. */
+  /** The share outlasts the upload, whose last bytes may still be unread. */
   #share: BufferShare | undefined
   #isMalformed = false
   #isSuccess = false
@@ -230,8 +230,8 @@ export class Stream implements Outgoing, InterimSender {
 
   #checkStall(): void {
     const { output, server } = this.#owner
-    const awaitsTurn = this.sendWindow > 0 && output.hasSentData
-    const isStalled = this.sentBytes < this.data.length && !awaitsTurn && !this.isHeld
+    const waitsForOthers = this.sendWindow > 0 && output.hasSentData
+    const isStalled = this.sentBytes < this.data.length && !waitsForOthers && !this.isHeld
     this.stalledMs = isStalled ? this.stalledMs + sweepMs : 0
     if (this.stalledMs > stallMsMaxOf(server)) this.reset('cancel')
   }
