@@ -206,6 +206,15 @@ test('config, settings and hosts go back, but later changes and protections stay
   expect(Object.keys(annotations).filter(key => key in stored)).toEqual(['fnd.io/private'])
 })
 
+test('a rollback does not take back a host of which another app now has a path', async () => {
+  const { deploy, hosts } = appNamed('moved')
+  await deploy({ web: { host: 'old.example.com' } })
+  await deploy({ web: { host: 'new.example.com' } })
+  await appNamed('heir').deploy({ web: { host: 'old.example.com/account/*' } })
+  expect(await run('rollback moved', 1)).toContain('old.example.com belongs to the app heir')
+  expect(await hosts()).toEqual(['new.example.com'])
+})
+
 test('a rollback after a failed trial start does not undo the deploy before it', async () => {
   const { deploy, images, app } = appNamed('tried')
   await deploy({ web: {} })
