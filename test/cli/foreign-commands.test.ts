@@ -41,6 +41,8 @@ test.each([
   ['exec shop/web ls -la', 'put -- before the command'],
   ['enter shop/db psql -U postgres', 'put -- before the command: fnd enter'],
   ['enter -it shop/db', 'leave it out'],
+  ['enter -e MODE=test shop/db', '-- env NAME=value <command>'],
+  ['enter shop/db --env MODE=test', '-- env NAME=value <command>'],
   ['enter shop/db --user a:b:c', '--user 1000:1000'],
   ['logs --tail', 'follow with -f'],
   ['logs -a shop', 'name the app as an argument'],

@@ -30,3 +30,15 @@ test.each<[string, Partial<CallerRules>, (string | undefined)[]]>([
   const names = ['x-real-ip', 'true-client-ip', 'x-forwarded-port', 'forwarded']
   expect(names.map(name => fields.find((_, at) => fields[at - 1] === name))).toEqual(expected)
 })
+
+test.each([
+  ['proxy-client-ip', [peer]],
+  ['wl-proxy-client-ip', [peer]],
+  ['x-appengine-user-ip', [peer]],
+  ['cloudfront-viewer-address', []],
+])('a visitor cannot claim an address with %s', (name, expected) => {
+  const rules = { isProxy: undefined, proxyHeaders: [], publicUrl: '' }
+  const head = new IncomingHead(new Headers({ [name]: claimed }))
+  head.forward(callerFrom(head.forwarded ?? {}, peer, 'shop.example', rules))
+  expect(head.fields.filter((_, at) => head.fields[at - 1] === name)).toEqual(expected)
+})

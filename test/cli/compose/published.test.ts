@@ -27,6 +27,12 @@ test('the line keeps the entries that publish has', () => {
   expect(notes).toContain(`write this under its x-fnd: publish: ['2222:22', '1883:1883']`)
 })
 
+test('the note says that a port on loopback opens only at that address', () => {
+  const [local, open] = ["'127.0.0.1:222:22'", "'1883:1883'"]
+  expect(withWeb(`ports: [${local}]`).notes).toContain('open port 22 at that address of the nodes')
+  expect(withWeb(`ports: [${open}, ${local}]`).notes).toContain('ports 1883, 22 on every node')
+})
+
 test('a database on an unusual port is warned of', () => {
   const compose = `services: {db: {image: 'influxdb:2', x-fnd: {publish: ['8086:8086']}}}`
   expect(read({ 'compose.yaml': compose }).notes).toContain('seems to lead to a database')

@@ -67,6 +67,8 @@ export class FakeContainer {
 export class FakeDaemon implements AsyncDisposable {
   readonly launcher: ContainerLauncher
   readonly dataDir = mkdtempSync(join(tmpdir(), 'fnd-daemon-'))
+  /** The options of each request to create a container. The daemon refuses all of them. */
+  readonly creations: Record<string, unknown>[] = []
   readonly #containers = new Map<string, FakeContainer>()
   readonly #resources = new DisposableStack()
 
@@ -118,9 +120,19 @@ export class FakeDaemon implements AsyncDisposable {
     return all.filter(({ labels }) => nodeId === undefined || labels[nodeLabel] === nodeId)
   }
 
+  #refuseCreation(socket: Socket, received: string): void {
+    const [head = '', body = ''] = received.split('\r\n\r\n')
+    if (Buffer.byteLength(body) < Number(/^content-length: (\d+)/im.exec(head)?.[1]))
+      return void socket.once('data', more => this.#refuseCreation(socket, received + more))
+    this.creations.push(JSON.parse(body))
+    respond(socket, 500, { message: 'create failed' })
+  }
+
   #serve(socket: Socket, head: string): void {
     const [, id, action = 'delete'] = /^\w+ \/containers\/([\w-]+)(?:\/(\w+))?/.exec(head) ?? []
+    if (/^GET \/(?:info|version|images)\b/.test(head)) return respond(socket, 200, { Config: {} })
     if (id === undefined) return respond(socket, 200)
+    if (id === 'create') return this.#refuseCreation(socket, head)
     if (id === 'json') return respond(socket, 200, this.#list(decodeURIComponent(head)))
     const container = this.#containers.get(id)
     if (container === undefined) return respond(socket, 404, { message: 'no such container' })
