@@ -24,7 +24,10 @@ function triesDirectPath(workerSettings: object): boolean {
   const ready = { boundAddressOf: () => ({ host }), stopping: new AbortController().signal }
   using paths = new DirectPaths({
     cluster: { clock, store: { routes: { fnsOfApp: () => routes } } },
-    exec: { runner: { allTcpPortsOf: () => [ready] }, invocations: { specOf: () => ({}) } },
+    exec: {
+      runner: { pool: { allTcpPortsOf: () => [ready] } },
+      invocations: { specOf: () => ({}) },
+    },
     names: { namesOf: () => [], servicesOf: () => new Map() },
   } as never)
   let isEntered = false

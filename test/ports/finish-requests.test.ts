@@ -30,7 +30,10 @@ async function stopDuringRequest(volume: object | undefined): Promise<string> {
   }
   const deps = {
     cluster,
-    exec: { runner: { allTcpPortsOf: () => [instance] }, invocations: { specOf: () => spec } },
+    exec: {
+      runner: { pool: { allTcpPortsOf: () => [instance] } },
+      invocations: { specOf: () => spec },
+    },
     balancer: { soleNodeOf: () => 1 },
     volumes: { isStranded: () => false },
     metrics: { add: ignore },

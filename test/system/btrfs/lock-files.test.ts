@@ -8,7 +8,7 @@ import { LoopDisk } from './loop-disk.ts'
 
 const names = ['log.mdb-lock', 'queue.mdb-lock', 'redis.mdb-lock']
 
-test('the lock files of an earlier release lose their copy-on-write at the next start', async () => {
+test('a start turns off copy-on-write for the lock files of an earlier release', async () => {
   using disk = new LoopDisk('btrfs', 1024)
   const dataDir = join(disk.dir, 'data')
   const paths = names.map(name => join(dataDir, 'store', name))
