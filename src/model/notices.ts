@@ -39,6 +39,7 @@ export const noticeCodes = [
   'volume-not-mounted',
   'volume-path-is-file',
   'volume-path-removed',
+  'volume-replaced',
   'volume-reused',
   'volume-shared',
 ] as const

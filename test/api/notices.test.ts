@@ -66,3 +66,29 @@ test('the manual lists every code', async () => {
   const table = page.split('### Notices')[1]?.split('\n#')[0] ?? ''
   expect<unknown>(table.match(/(?<=^\| `)[\w-]+/gm)).toEqual(noticeCodes)
 })
+
+test('a change warns if a path gets other files, and offers no risky deletion', async () => {
+  const app = await fnd.ok('POST /v2/apps', { name: 'typo' })
+  const mounting = (mounts: string) => ({
+    annotations: {
+      'fnd.io/commands': { web: '' },
+      'fnd.io/stopped-at': 1,
+      'fnd.io/keep-image-volumes': true,
+      'fnd.io/image-volumes': { '/data': true },
+      'fnd.io/named-volumes': mounts,
+    },
+  })
+  const db = { app_id: app.id, name: 'db', image: 'db:1', ...mounting('rows:/date') }
+  const { id } = await fnd.ok('POST /v2/fns', db)
+  const noticesOf = async (mounts: string): Promise<string> => {
+    const response = await send(`PUT /v2/fns/${id}`, mounting(mounts), 'respond-async, notices')
+    return JSON.stringify(((await response.json()) as { notices: unknown }).notices)
+  }
+
+  const corrected = await noticesOf('rows:/data')
+  expect(corrected).toMatch(/warning: db gets other files at \/data.* stays in db-data-/)
+  expect(corrected).not.toContain('fnd volumes rm')
+  expect(await noticesOf('rows:/date')).toContain('its data so far stays in rows')
+  expect(await noticesOf('other:/date')).toMatch(/stays in rows.*fnd volumes rm typo\/db rows/)
+  expect(await noticesOf('other:/date,cache:/cache')).not.toContain('warning')
+})

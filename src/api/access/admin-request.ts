@@ -72,6 +72,8 @@ export interface Rules {
   ): Promise<[Notice[], ObjectCommand[]]>
   /** One notice for each database that the change restarts. */
   restartsOf(all: readonly Transition[]): Notice[]
+  /** What a dry run says of the change's effects on data and databases. */
+  preview(all: readonly Transition[]): Notice[]
   /** The warnings that depend on the nodes, and so can arise without a change. */
   reviewUnchanged(app: AppState): Promise<Notice[]>
 }
@@ -184,7 +186,7 @@ export class AdminRequest {
    */
   announceRestarts(steps: readonly Command[], { isDry = false } = {}): void {
     const all = transitionsOf(this.#deps, { type: 'batch', commands: steps } as Command)
-    this.#notices.push(...(isDry ? this.#deps.rules.restartsOf(all) : this.#checkRestarts(all)))
+    this.#notices.push(...(isDry ? this.#deps.rules.preview(all) : this.#checkRestarts(all)))
     this.#hasAnnouncedRestarts = true
   }
 

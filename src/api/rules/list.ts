@@ -11,6 +11,7 @@ import { databaseRestarts } from './database-restarts.ts'
 import type { FileReview } from './files.ts'
 import {
   changedMounts,
+  replacedVolumes,
   sharedFailover,
   unknownImageVolumes,
   withVolumeLayouts,
@@ -43,6 +44,7 @@ const rules: readonly Rule[] = [
   removedPaths,
   keptVolume,
   addedPaths,
+  replacedVolumes,
   changedMounts,
   sharedFailover,
   separateReplicas,
@@ -68,6 +70,7 @@ export function rulesWith(
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
     checkPorts: (all, author) => checkPortClaims(all, ports, author),
     restartsOf: all => all.flatMap(databaseRestarts),
+    preview: all => [...all.flatMap(replacedVolumes), ...all.flatMap(databaseRestarts)],
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
       const notices: Notice[] = []

@@ -69,6 +69,21 @@ function setsPaths({ before, steps }: FnChange): boolean {
   return before === undefined || steps.some(isSetIn)
 }
 
+/** A renamed volume or a corrected mount path starts a database empty, without any error. */
+export function replacedVolumes({ fns }: Transition): Notice[] {
+  return fns.flatMap(({ before, after }) => {
+    const { mounts } = volumeSettings(after?.fn.annotations)
+    return volumeSettings(before?.fn.annotations).mounts.flatMap(({ name, dir, target }) => {
+      const successor = mounts.find(one => one.target === target && one.dir !== dir)
+      if (successor === undefined) return []
+      const message =
+        `warning: ${after?.fn.name} gets other files at ${target}, those of ${successor.name}; ` +
+        `its data so far stays in ${name}; to go on with that data, mount ${name} at ${target}`
+      return notice('volume-replaced', message)
+    })
+  })
+}
+
 export const changedMounts: Rule = ({ fns, after: app }) =>
   fns.flatMap(({ before, after }) => {
     const old = volumeSettings(before?.fn.annotations)
@@ -83,7 +98,9 @@ export const changedMounts: Rule = ({ fns, after: app }) =>
       const message = `note: ${after.fn.name} ${what}${files}; fnd volumes lists it under ${volumeNameOf({ app: after.app, fn: after.fn })}`
       notices.push(notice('volume-added', message))
     }
-    for (const { name, dir } of old.mounts) {
+    for (const { name, dir, target, isOfImage } of old.mounts) {
+      // The user has never named an image's volume, and may not know that it has the only data.
+      if (isOfImage && mounts.some(one => one.target === target)) continue
       const isMounted = app?.fns.values().some(({ fn }) => {
         const { layout, mounts } = volumeSettings(fn.annotations)
         return mounts.some(

@@ -38,6 +38,7 @@ function checkBelow({ content }: Value, parent: string): void {
     if (own !== undefined) checkKey(value, parent === '' ? own : `${parent}.${own}`)
     else if (!isForeignExtension(name))
       value.refuse(`is not a key of Compose; ${adviceFor(name, known, parent)}`)
+    else if (/^x-[fnd]{2,4}$/i.test(name)) value.warn('is ignored; did you mean x-fnd?')
   }
 }
 

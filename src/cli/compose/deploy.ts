@@ -21,17 +21,17 @@ import { unreadOverridesOf } from './find.ts'
 import { confirmMissingFiles, warnOfMissingFiles } from './forgotten/check.ts'
 import { type Selection, selectionOf } from './forgotten/selection.ts'
 import { hasFormerPolicy, withFormerRestarts } from './former-restarts.ts'
-import {
-  type Deployment,
-  fetchDeployment,
-  refuseLostSecrets,
-  warnOfRenamedVolumes,
-} from './history.ts'
+import { type Deployment, fetchDeployment, refuseLostSecrets } from './history.ts'
 import { withDeployedKeys } from './mounts/deployed-keys.ts'
 import { withoutNewerSettings } from './older-server.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
-import { describePlannedPublic, describePublic, fetchExposure } from './public.ts'
+import {
+  adviseOnClosedPorts,
+  describePlannedPublic,
+  describePublic,
+  fetchExposure,
+} from './public.ts'
 import { stackOf } from './read.ts'
 import type { Stack } from './spec/stack.ts'
 import { noteShorterWaits } from './translate/conditions.ts'
@@ -76,6 +76,7 @@ export async function deployCompose(
   })
   await warnOfCertificates(session, result.functions, reword)
   const exposure = options.isDry ? undefined : await fetchExposure(client, project.name)
+  for (const line of adviseOnClosedPorts(stack, project, exposure)) terminal.note(printable(line))
   if (session.isJson) {
     await terminal.line(
       JSON.stringify({ ...result, public: exposure?.open }, null, options.watch ? 0 : 2),
@@ -96,7 +97,6 @@ async function translate(session: Session, stack: Stack, deployed: Deployment): 
   const withContainers = withDeployedContainers(stack, supported, deployed)
   const withKeys = withDeployedKeys(stack, withContainers, deployed.fns)
   const project = await keepFormerRestarts(session, stack, withKeys, deployed)
-  warnOfRenamedVolumes(stack, project, deployed)
   refuseLostSecrets(stack, project, deployed)
   noteShorterWaits(stack, project, deployed.fns)
   return project

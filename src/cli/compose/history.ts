@@ -55,21 +55,6 @@ export async function fetchDeployment(
   }
 }
 
-/** Adds to the stack's notes. */
-export function warnOfRenamedVolumes(stack: Stack, project: Project, { fns }: Deployment): void {
-  for (const { name, fields } of project.fns) {
-    const [stored, service] = [fns.find(one => one.name === name), stack.services.get(name)]
-    if (stored === undefined || service === undefined) continue
-    for (const { name: volume, target } of mountsIn(fields.named_volumes)) {
-      const former = mountsOf(stored).find(one => one.target === target)?.name ?? volume
-      if (former !== volume)
-        service.warn(
-          `now has the volume ${volume} at ${target}; its data so far stays in ${former}`,
-        )
-    }
-  }
-}
-
 /** A checkout without `.env` would replace passwords with their defaults, and so lose them. */
 export function refuseLostSecrets(stack: Stack, project: Project, { fns }: Deployment): void {
   for (const { name, secrets = {} } of project.fns) {

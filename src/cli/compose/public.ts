@@ -7,6 +7,8 @@ import { hostNotes, hostUrlsOf, listAddresses, prefixNotes } from '../deploy/rep
 import type { Deployed } from '../deploy/types.ts'
 import { endpointOf, httpEndpoint, listFns, listTriggers, requireApp } from '../objects.ts'
 import type { Project, ProjectFn } from '../project/load.ts'
+import type { Stack } from './spec/stack.ts'
+import { publishAdvice } from './translate/ports.ts'
 
 export interface PublicService {
   readonly service: string
@@ -20,6 +22,8 @@ export interface PublicService {
 export interface Exposure {
   readonly open: readonly PublicService[]
   readonly closed: readonly string[]
+  /** The services that serve no visitors, for example because their port does not speak HTTP. */
+  readonly withoutHttp: readonly string[]
 }
 
 /** Asks the server, since a port may not speak HTTP, and a service may have left the files. */
@@ -28,6 +32,7 @@ export async function fetchExposure(client: FndClient, app: string): Promise<Exp
   const triggers = await listTriggers(client, id)
   const open: PublicService[] = []
   const closed: string[] = []
+  const withoutHttp: string[] = []
   for (const fn of await listFns(client, id)) {
     const urls = triggers
       .filter(one => one.fn_id === fn.id)
@@ -38,12 +43,13 @@ export async function fetchExposure(client: FndClient, app: string): Promise<Exp
     const needs_token = fn.annotations?.[privateSetting] === true
     const ports = describePublished(fn.annotations)
     const servesHttp = urls.length > 0 && !(await refusesCalls(client, fn.id))
+    if (!servesHttp) withoutHttp.push(fn.name)
     const web = { service: fn.name, urls: servesHttp ? urls : [], needs_token }
     if (ports.length > 0) open.push({ ...web, ports })
     else if (servesHttp) open.push(web)
     else closed.push(fn.name)
   }
-  return { open, closed }
+  return { open, closed, withoutHttp }
 }
 
 /** False while no instance runs, because the next one may serve. */
@@ -72,6 +78,16 @@ export function describePublic(
       rows,
     ),
   ]
+}
+
+/** Says how to open the ports that stay closed. Without `exposure`, no service has started. */
+export function adviseOnClosedPorts(stack: Stack, { fns }: Project, exposure?: Exposure): string[] {
+  return fns.flatMap(({ name, fields }) => {
+    const service = stack.services.get(name)
+    if (service === undefined || fields.run_once) return []
+    const servesHttp = exposure?.withoutHttp.includes(name) !== true || fields.port === undefined
+    return publishAdvice(name, service, fields, servesHttp)?.split('\n') ?? []
+  })
 }
 
 export function describePlannedPublic({ fns }: Project): string[] {

@@ -44,6 +44,11 @@ test('the files decide what runs and what is public, and no change loses data', 
   expect(await containers()).toBe(before)
   await reader.run('fnd diff compose.yaml --exit-code')
 
+  reader.write({
+    'renamed.yaml': `services: {db: {volumes: ['data:/var/lib/postgresql/data']}}\nvolumes: {data: {}}`,
+  })
+  expect(await reader.run('fnd diff compose.yaml renamed.yaml')).toContain('so far stays in rows')
+
   await deploy('fnd.yaml')
   expect(await note('shop.example.com')).toBe(200)
   reader.write({
@@ -80,6 +85,8 @@ test('services share a build, and a port that does not speak HTTP stays private'
   })
   const output = await reader.run('fnd deploy compose.yaml --app pair')
   expect(output).toMatch(/private: echo\npublic:\n {2}web .*$/)
+  expect(output).toContain('echo: to open port 7000 on every node')
+  expect(output).not.toContain('web: to open')
   expect(output.match(/stored this machine's/g)).toHaveLength(1)
 })
 

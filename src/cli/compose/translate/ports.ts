@@ -87,14 +87,38 @@ function isPublishedBy({ publish = '' }: Fields, { port, label }: Published): bo
   return all.some(one => one.target === port && one.protocol === protocol)
 }
 
-/** The suggested line repeats the present entries of `publish`, because it replaces them. */
-function publishAdvice(
+/** Whether an entry of `publish` has the two numbers of an entry of `ports` in the other order. */
+function isSwapped(entry: string, service: Value): boolean {
+  const [{ port, target } = { port: 0, target: 0 }] = published.ports.type.read(entry) ?? []
+  const pairs = service
+    .itemsOf('ports')
+    .map(one => `${one.textOf('published')}:${one.textOf('target')}`)
+  return pairs.includes(`${target}:${port}`) && !pairs.includes(`${port}:${target}`)
+}
+
+function warnOfSwappedEntries(service: Value, { publish = '' }: Fields): void {
+  for (const entry of publish.split(',').filter(one => isSwapped(one, service))) {
+    const fix = "write its numbers as in ports, because the container's port comes last"
+    service.get('x-fnd', 'publish')?.warn(`has ${entry}, which seems swapped; ${fix}`)
+  }
+}
+
+/**
+ * Returns the line that opens the service's closed ports. Only a start shows whether the port for
+ * visitors speaks HTTP, so a deploy asks for this at its end. The line repeats the present entries
+ * of `publish`, because it replaces them.
+ */
+export function publishAdvice(
   name: string,
+  service: Value,
   own: Fields,
-  closed: readonly Published[],
+  servesHttp: boolean,
 ): string | undefined {
   const { type } = published.ports
-  const entries = own.publish ? own.publish.split(',') : []
+  const all = service.itemsOf('ports').flatMap(item => publishedOf(service, item) ?? [])
+  const httpLabel = servesHttp ? String(own.port) : undefined
+  const closed = all.filter(one => one.label !== httpLabel && !isPublishedBy(own, one))
+  const entries = (own.publish?.split(',') ?? []).filter(one => one && !isSwapped(one, service))
   const labels: string[] = []
   let isOnlyBound = true
   for (const { entry, label, isLocal } of closed) {
@@ -106,11 +130,18 @@ function publishAdvice(
   if (labels.length === 0) return undefined
   const line = `publish: [${entries.map(one => `'${one}'`).join(', ')}]`
   const where =
-    Object.keys(own).length === 0 ? `to the service: x-fnd: {${line}}` : `under its x-fnd: ${line}`
+    service.get('x-fnd') === undefined
+      ? `to the service: x-fnd: {${line}}`
+      : `under its x-fnd: ${line}`
   const verb = own.publish ? 'write this' : 'add this line'
   const ports = `${labels.length === 1 ? 'port' : 'ports'} ${labels.join(', ')}`
   const place = isOnlyBound ? 'at that address of the nodes' : 'on every node'
-  return `${name}: to open ${ports} ${place}, ${verb} ${where}`
+  const hasOtherCandidate = closed.some(one => !one.whyPrivate && one.port !== own.port)
+  const choice =
+    !servesHttp && hasOtherCandidate
+      ? `${name}: if another of its ports serves pages, name that one in x-fnd.port\n`
+      : ''
+  return `${choice}${name}: to open ${ports} ${place}, ${verb} ${where}`
 }
 
 /** The TCP ports in `ports`, which get an address for tunnels. */
@@ -156,8 +187,7 @@ export function publicFields(name: string, service: Value, own: Fields): Fields 
         : `it is bound to one address of the host; ${remedy} it public`
     notes.add(`${name}: port ${one.label} stays private, because ${one.whyPrivate ?? otherwise}`)
   }
-  const advice = publishAdvice(name, own, closed)
-  if (advice !== undefined) notes.add(advice)
+  warnOfSwappedEntries(service, own)
   warnOfDatabase(name, service, own)
   if (port !== undefined) return { port }
   if (hasHost || own.port || own.path || own.triggers?.length) {
