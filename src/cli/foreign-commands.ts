@@ -31,7 +31,14 @@ const rows: readonly (readonly [words: readonly string[], pointer: string])[] = 
     'fnd enter <app>/<service> opens a shell in a running container, and fnd exec <app>/<service> -- sh in a new sandbox',
   ],
   [['cron', 'scheduler'], 'use: fnd schedules'],
-  [['up', 'push', 'launch'], 'use: fnd deploy'],
+  [['push', 'launch'], 'use: fnd deploy'],
+  [['up'], 'use: fnd deploy, or for a Compose file: fnd deploy compose.yaml'],
+  [
+    ['compose'],
+    'deploy with: fnd deploy compose.yaml; docs/topics/compose.md#commands has the other commands',
+  ],
+  [['stats'], 'use: fnd top <app>'],
+  [['cp'], 'use: fnd volumes cp <app>/<service>:<path> <file>'],
   [['storage'], 'use: fnd volumes'],
   [['letsencrypt'], 'the server gets certificates with --acme, and fnd certs lists them'],
   [['pg', 'postgres', 'mysql', 'addons'], databases],
@@ -67,6 +74,12 @@ const usageRows: readonly (readonly [command: RegExp, complaint: RegExp, pointer
     'set it in the command: -- env NAME=value <command>',
   ],
   [/^enter$/, /^unknown option/, 'put -- before the command: fnd enter <app>/<service> -- ls -la'],
+  [
+    /^(?:deploy|diff|dev)$/,
+    /^unknown option '(?:-f|--file)'/,
+    'name Compose files as arguments, as in: fnd deploy compose.yaml fnd.yaml',
+  ],
+  [/^(?:restart|stop|start|logs)$/, /^too many arguments/, 'name one service as <app>/<service>'],
   [/^logs$/, /^unknown option '(?:-t|--tail)'/, 'follow with -f, or show the last lines with -n'],
   [
     /^schedules?$/,

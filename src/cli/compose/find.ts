@@ -17,7 +17,8 @@ export function composeFilesAmong(
 ): string[] | undefined {
   if (path !== undefined && isComposeFile(path) && more.every(isComposeFile)) return [path, ...more]
   if (more.length === 0) return undefined
-  throw new CliError('usage', `too many arguments: ${more.join(' ')}`, {
+  const excess = isComposeFile(path) ? more.filter(one => !isComposeFile(one)) : more
+  throw new CliError('usage', `too many arguments: ${excess.join(' ')}`, {
     hint: 'name one file or directory, or several Compose files',
   })
 }

@@ -30,7 +30,9 @@ export const localServers: LocalServers = {
     return "only root can read the service's token: use sudo, or pass --token or FND_TOKEN"
   },
   unreachableHint({ url, stateDir }, remote) {
-    const others = findServers(stateDir).map(server => server.adminUrl ?? server.url)
+    const listed = findServers(stateDir).map(server => server.adminUrl ?? server.url)
+    // A server that has just been killed is still listed.
+    const others = listed.filter(one => one !== url)
     const local = hasService()
       ? 'the service is found only with sudo, and only while it runs: systemctl status fnd'
       : 'start one with: fnd'

@@ -121,7 +121,7 @@ export function volumeAdvice(
   if (!dir)
     return `let the app write to ${usesNames ? 'a named volume' : 'a directory of --volume'}`
   // Only a container's paths are absolute, and a volume gets the files of an image only once.
-  const caveat = dir.startsWith('/') ? 'use a directory without code; if this is one, ' : ''
+  const caveat = dir.startsWith('/') ? `if ${shellWord(dir)} is a directory without code, ` : ''
   if (usesNames) return `${caveat}mount a named volume at ${shellWord(dir)}`
   return `${caveat}deploy with ${volumeFlagsWith(mounted, shellWord(dir))}`
 }

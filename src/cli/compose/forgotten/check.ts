@@ -39,6 +39,7 @@ export async function warnOfMissingFiles(
     options.prune
       ? '  because of --prune, it may remove host names and make services public'
       : '  all addresses stay as they are, and new services are private; if you mean it, add --prune',
+    '  other settings from there are removed, such as mounts and schedules, which can restart services',
     `  to use the same files as before: fnd ${options.isDry ? 'diff' : 'deploy'} ${argumentsOf(stack, last, options)}`,
   ]
   terminal.note(lines.map(printable).join('\n'))
