@@ -24,7 +24,7 @@ import {
   type ServicePlan,
 } from './container-spec.ts'
 import { DockerError } from './engine.ts'
-import { isOperational } from './failures.ts'
+import { isOperational, reachesDaemon } from './failures.ts'
 import { type Network, Networks } from './networks.ts'
 import { probeDaemon } from './own-containers.ts'
 import { userProcessesMaxOn } from './process-limit.ts'
@@ -312,8 +312,8 @@ export class ContainerLauncher {
     const options = { Image: image, Entrypoint: ['/none'], HostConfig: { NetworkMode: 'none' } }
     return this.#withLabels(async Labels => {
       const { id } = await engine.request(docker => docker.createContainer({ ...options, Labels }))
-      await using _ = { [Symbol.asyncDispose]: () => this.#removeStray(id) }
-      return await use(id)
+      // A failed removal must not hide the result of `use`. The sweep repeats the removal.
+      return use(id).finally(() => reachesDaemon(this.#removeStray(id)))
     })
   }
 

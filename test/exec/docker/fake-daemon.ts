@@ -67,6 +67,8 @@ export class FakeContainer {
 export class FakeDaemon implements AsyncDisposable {
   readonly launcher: ContainerLauncher
   readonly dataDir = mkdtempSync(join(tmpdir(), 'fnd-daemon-'))
+  /** The actions whose requests lose their connection. */
+  readonly dropped = new Set<string>()
   readonly #containers = new Map<string, FakeContainer>()
   readonly #resources = new DisposableStack()
 
@@ -122,6 +124,8 @@ export class FakeDaemon implements AsyncDisposable {
     const [, id, action = 'delete'] = /^\w+ \/containers\/([\w-]+)(?:\/(\w+))?/.exec(head) ?? []
     if (id === undefined) return respond(socket, 200)
     if (id === 'json') return respond(socket, 200, this.#list(decodeURIComponent(head)))
+    if (id === 'create') return respond(socket, 201, { Id: this.add().id })
+    if (this.dropped.has(action)) return void socket.destroy()
     const container = this.#containers.get(id)
     if (container === undefined) return respond(socket, 404, { message: 'no such container' })
     if (container.failing.has(action)) return respond(socket, 500, { message: `${action} failed` })
