@@ -12,6 +12,8 @@ export interface DockerConfig {
   readonly host: DockerHost | undefined
   /** Whether the operator configured a daemon, which makes its absence an error. */
   readonly isHostGiven: boolean
+  /** The time that the daemon has for an ordinary request. */
+  readonly requestTimeoutMs: number
   /** FN_DOCKER_AUTH: the text of a Docker configuration file; `''` when not given. */
   readonly authText: string
   /** Docker's own configuration file, which need not exist. */
@@ -80,6 +82,7 @@ export function readDocker(read: Reader, home: string): DockerConfig {
   return {
     host: hostText === 'none' ? undefined : dockerHost(read, hostText, configDir),
     isHostGiven: hostText !== '' && hostText !== 'none',
+    requestTimeoutMs: requestTimeoutMs(read),
     authText: dockerAuth(read),
     authFile: join(configDir, 'config.json'),
     iofsDir: read.text('FND_IOFS_PATH'),
@@ -109,6 +112,13 @@ export function readDocker(read: Reader, home: string): DockerConfig {
     loadFile: read.text('FND_DOCKER_LOAD_FILE'),
     labelTag: read.text('FND_CONTAINER_LABEL_TAG'),
   }
+}
+
+function requestTimeoutMs(read: Reader): number {
+  const timeoutMs = read.durationMs('FND_DOCKER_TIMEOUT')
+  if (timeoutMs < 30_000 || timeoutMs > 600_000)
+    read.errors.push('FND_DOCKER_TIMEOUT: must be from 30s to 10m')
+  return timeoutMs
 }
 
 function dockerAuth(read: Reader): string {

@@ -480,6 +480,10 @@ const docker = {
     default: 'unix:///var/run/docker.sock',
     help: '`unix:///path`, `tcp://host:port`, or `none` to use no daemon',
   },
+  FND_DOCKER_TIMEOUT: {
+    default: '30s',
+    help: 'time that the daemon has for a request, from 30s to 10m; raise it on a slow server. Shorter deadlines grow in proportion: a daemon counts as down if a ping takes a tenth of this time',
+  },
   DOCKER_CONFIG: { defaultText: '`~/.docker`', help: "the directory of Docker's `config.json`" },
   DOCKER_TLS_VERIFY: { default: 'off', help: 'connect to a `tcp://` daemon over TLS' },
   DOCKER_CERT_PATH: {

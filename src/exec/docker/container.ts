@@ -111,6 +111,7 @@ export class Container {
     this.#settle = resolve
     const target: FreezerTarget = {
       cgroup: new CgroupFreezer(this),
+      engine: options.engine,
       request: (act, timeoutMs) => this.#request(act, timeoutMs),
       isPausedNow: async () => {
         const state = await this.#stateNow()

@@ -62,12 +62,16 @@ export interface EngineOptions {
   readonly isAwaited?: (() => boolean) | undefined
 }
 
-/** Long enough for a daemon on a busy host, short enough for a caller. */
+/** Long enough for a daemon on a busy host, short enough for a caller. See `deadlineMsOf`. */
 const requestTimeoutMs = 30_000
 /** A daemon that does not respond to a ping in this time counts as down. */
 const pingTimeoutMs = 3000
 const probeDownMs = 1000
 const probeUpMs = 5000
+
+export function noResponseText(deadlineMs: number): string {
+  return `no response in ${deadlineMs / 1000} s (on a slow server, raise FND_DOCKER_TIMEOUT)`
+}
 
 export class Engine {
   /** Undefined until `facts` has succeeded once. */
@@ -124,6 +128,16 @@ export class Engine {
   }
 
   /**
+   * Stretches a deadline for the daemon by as much as FND_DOCKER_TIMEOUT exceeds its default.
+   * Deadlines above that default, such as that of a pull, only become at least the setting.
+   */
+  deadlineMsOf(usualMs: number): number {
+    const settingMs = this.#options.config.requestTimeoutMs
+    if (usualMs > requestTimeoutMs) return Math.max(usualMs, settingMs)
+    return Math.round((usualMs * settingMs) / requestTimeoutMs)
+  }
+
+  /**
    * Sends one request. Rejects with `FndError` `docker-unavailable`, or with `DockerError`.
    * `timeoutMs` bounds the time until the promise of `act` settles, not streams that it opens.
    */
@@ -160,11 +174,13 @@ export class Engine {
       expired.reject(this.#unavailable(reason))
       deadline.abort()
     }
+    const deadlineMs = this.deadlineMsOf(timeoutMs)
+    const isOrdinary = timeoutMs <= requestTimeoutMs
     const timer = setTimeout(() => {
-      abort(`no response in ${timeoutMs / 1000} s`)
+      abort(isOrdinary ? noResponseText(deadlineMs) : `no response in ${deadlineMs / 1000} s`)
       this.#probeIn(0)
-    }, timeoutMs)
-    if (timeoutMs <= requestTimeoutMs) this.#pending.add(abort)
+    }, deadlineMs)
+    if (isOrdinary) this.#pending.add(abort)
     try {
       const docker = await this.#docker()
       const result = await Promise.race([act(docker, deadline.signal), expired.promise])

@@ -7,11 +7,12 @@ import { Serial } from '../../base/serial.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { resolvesWithin } from '../../base/time/wait.ts'
 import type { CgroupFreezer } from './cgroup-freezer.ts'
-import { DockerError } from './engine.ts'
+import { DockerError, type Engine, noResponseText } from './engine.ts'
 import { isUnavailable } from './failures.ts'
 
 export interface FreezerTarget {
   readonly cgroup: Pick<CgroupFreezer, 'isThawed' | 'set'>
+  readonly engine: Pick<Engine, 'deadlineMsOf'>
   /** Rejects with `FndError` or `DockerError`. */
   request(act: (handle: Handle) => Promise<unknown>, timeoutMs: number): Promise<unknown>
   /** Undefined while the daemon does not respond. */
@@ -60,10 +61,10 @@ export class Freezer {
    */
   async pause(): Promise<void> {
     // A late resume would let the container write during a snapshot.
-    if (this.#resuming !== undefined) throw noResponse()
+    if (this.#resuming !== undefined) throw this.#noResponse()
     const pausing = this.lock.run(() => this.#change(handle => handle.pause()))
     try {
-      if (!(await resolvesWithin(systemClock, pausing, responseMsMax))) throw noResponse()
+      if (!(await resolvesWithin(systemClock, pausing, this.#deadlineMs))) throw this.#noResponse()
       this.isPaused = true
     } catch (cause) {
       if (!isUnavailable(cause)) throw cause
@@ -77,8 +78,8 @@ export class Freezer {
     if (this.#isDisposable) {
       await this.#change(handle => handle.unpause())
       this.isPaused = false
-    } else if (!(await resolvesWithin(systemClock, this.#resumeAfter(), responseMsMax))) {
-      throw noResponse()
+    } else if (!(await resolvesWithin(systemClock, this.#resumeAfter(), this.#deadlineMs))) {
+      throw this.#noResponse()
     }
   }
 
@@ -109,7 +110,7 @@ export class Freezer {
       const nowMs = performance.now()
       if (nowMs < this.#thawAtMs) return
       const isThawed = cgroup.isThawed || cgroup.set('thawed')
-      this.#reportStuck(!isThawed && nowMs - startMs >= responseMsMax)
+      this.#reportStuck(!isThawed && nowMs - startMs >= this.#deadlineMs)
     })
     try {
       await Promise.allSettled([pausing])
@@ -164,8 +165,12 @@ export class Freezer {
       throw new FndError('container-refused', { detail: cause.message, cause })
     }
   }
-}
 
-function noResponse(): FndError {
-  return new FndError('docker-unavailable', { detail: `no response in ${responseMsMax / 1000} s` })
+  get #deadlineMs(): number {
+    return this.#target.engine.deadlineMsOf(responseMsMax)
+  }
+
+  #noResponse(): FndError {
+    return new FndError('docker-unavailable', { detail: noResponseText(this.#deadlineMs) })
+  }
 }

@@ -121,6 +121,24 @@ test('a hanging daemon is marked down, keeps no connection, and can recover', as
   await engine.request(docker => docker.getContainer('x').inspect())
 })
 
+test('FND_DOCKER_TIMEOUT stretches the deadlines, and a timeout names it', async () => {
+  const path = await startFakeDaemon((socket, request) => {
+    if (request.includes('/_ping')) socket.write(ok('OK'))
+  })
+  const { engine } = engineOn({ DOCKER_HOST: `unix://${path}`, FND_DOCKER_TIMEOUT: '2m' })
+  await expect(engine.request(docker => docker.info(), 25)).rejects.toThrow(
+    'no response in 0.1 s (on a slow server, raise FND_DOCKER_TIMEOUT)',
+  )
+  const deadlines = [3000, 30_000, 60_000, 600_000].map(ms => engine.deadlineMsOf(ms))
+  expect(deadlines).toEqual([12_000, 120_000, 120_000, 600_000])
+})
+
+test.each(['29s', '11m', 'soon'])('FND_DOCKER_TIMEOUT=%s is refused', FND_DOCKER_TIMEOUT => {
+  expect(readConfig({}, { FND_DOCKER_TIMEOUT })).toMatchObject({
+    errors: [expect.stringContaining('FND_DOCKER_TIMEOUT')],
+  })
+})
+
 test('a bug in a request does not mark the daemon down', async () => {
   const path = await startFakeDaemon(socket => void socket.write(ok('{}')))
   const { engine } = engineOn({ DOCKER_HOST: `unix://${path}` })
