@@ -313,7 +313,9 @@ export class ContainerLauncher {
     return this.#withLabels(async Labels => {
       const { id } = await engine.request(docker => docker.createContainer({ ...options, Labels }))
       // A failed removal must not hide the result of `use`. The sweep repeats the removal.
-      return use(id).finally(() => reachesDaemon(this.#removeStray(id)))
+      await using removal = new AsyncDisposableStack()
+      removal.defer(async () => void (await reachesDaemon(this.#removeStray(id))))
+      return await use(id)
     })
   }
 

@@ -1,5 +1,6 @@
 /** Runs fnd on other systems than that of the other tests. */
 import { expect } from 'bun:test'
+import { binary } from '../../e2e/fnd.ts'
 import type { Debian } from '../service/debian.ts'
 import { Machine } from '../service/machine.ts'
 import type { RootShell } from '../service/root-shell.ts'
@@ -8,6 +9,7 @@ import { checkArm64 } from './arm64.ts'
 import { checkKernel, expectFanotify, prepareKernel } from './kernel.ts'
 import { prepareFiles, Shop, type Tool } from './shop.ts'
 import { withDocker, withKernel, withPodmanAndRunc } from './systems.ts'
+import { TinyStack } from './tiny-stack.ts'
 import { VirtualMachine } from './virtual-machine.ts'
 
 /** It gets an empty directory, and resolves with the versions of what has run. */
@@ -88,10 +90,24 @@ async function checkDaemon(
 }
 
 async function checkKernelWithDocker(scratch: string): Promise<string> {
-  await using machine = await VirtualMachine.boot(withKernel, scratch, await prepareFiles(scratch))
+  await using machine = await VirtualMachine.boot(withKernel, scratch, { fnd: binary })
   await prepareKernel(machine)
-  const shop = new Shop(machine, 'docker')
-  await runWithLogs(machine, [...stepsOf(shop), shop.stopFnd])
+  const stack = new TinyStack(machine)
+  await runWithLogs(machine, [
+    stack.install,
+    stack.deploy,
+    stack.compareMemory,
+    stack.compareCpu,
+    stack.reachProcessLimit,
+    stack.connectDirectly,
+    stack.enter,
+    stack.killFnd,
+    stack.runDoctor,
+    stack.restoreSnapshot,
+    stack.thawWithoutDaemon,
+    stack.exceedMemory,
+    new Shop(machine, 'docker').stopFnd,
+  ])
   await expectFanotify(machine)
   return await describeSystem(machine, 'docker')
 }

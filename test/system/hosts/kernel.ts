@@ -15,7 +15,7 @@ export async function prepareKernel(machine: RootShell): Promise<void> {
   // An emulated processor misses the usual deadlines.
   await machine.write(
     '/etc/fnd/fnd.env',
-    'FND_HOT_START_TIMEOUT_MSECS=120000\nFND_SPARE_WORKERS=0\n',
+    'FND_HOT_START_TIMEOUT_MSECS=120000\nFND_SPARE_WORKERS=0\nFND_DOCKER_TIMEOUT=5m\n',
   )
   await machine.write('/etc/systemd/system/fnd.service.d/slow.conf', '[Service]\nWatchdogSec=300\n')
   await machine.run(`echo 1 > ${tracing}/events/syscalls/sys_exit_fanotify_mark/enable`)

@@ -72,7 +72,7 @@ export class VirtualMachine extends RootShell implements AsyncDisposable {
       device: 'virtio-rng-pci',
     }
     const flags = Object.entries(options).flatMap(([name, value]) => [`-${name}`, value])
-    const qemu = ['setpriv', '--pdeathsig', 'KILL', 'nice', 'qemu-system-x86_64', ...flags]
+    const qemu = ['setpriv', '--pdeathsig', 'KILL', 'qemu-system-x86_64', ...flags]
     this.#qemu = Bun.spawn(qemu, { cwd: dir })
   }
 
