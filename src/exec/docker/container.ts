@@ -521,10 +521,12 @@ export class Container {
     }
     const { ExitCode, OOMKilled } = final
     const isSignal = ExitCode > signalBase && ExitCode < signalBase + 65
+    // Docker keeps `OOMKilled` after the kill of any process, even if the container has run on.
+    const hasObeyedStop = this.wasAskedToStop && ExitCode !== signalBase + sigkill
     this.#setExit({
       code: isSignal ? null : ExitCode,
       signal: isSignal ? signalName(ExitCode - signalBase) : null,
-      outOfMemory: OOMKilled && !this.#isKilled,
+      outOfMemory: OOMKilled && !this.#isKilled && !hasObeyedStop,
     })
     this.#options.stdout?.end()
     await this.remove()

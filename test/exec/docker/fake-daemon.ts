@@ -30,6 +30,7 @@ export class FakeContainer {
   readonly #label: ServiceLabel
   labels: Record<string, string> = { [nodeLabel]: 'node' }
   networkMode = 'bridge'
+  result = { ExitCode: 0, OOMKilled: false }
   state: 'running' | 'signalled' | 'exited' | 'killed' = 'running'
 
   constructor(label: ServiceLabel) {
@@ -58,7 +59,7 @@ export class FakeContainer {
       Labels,
       Config: { Labels },
       HostConfig: { NetworkMode: this.networkMode },
-      State: { Running: this.isRunning, Paused: false, Pid: 0, ExitCode: 0 },
+      State: { Running: this.isRunning, Paused: false, Pid: 0, ...this.result },
       Mounts: this.#label.volume ? [{ Source: '/data/volumes/id/1/files/data' }] : [],
     }
   }
