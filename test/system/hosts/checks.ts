@@ -6,7 +6,7 @@ import { Machine } from '../service/machine.ts'
 import type { RootShell } from '../service/root-shell.ts'
 import { runSteps } from '../story.ts'
 import { checkArm64 } from './arm64.ts'
-import { checkKernel, expectFanotify, prepareKernel } from './kernel.ts'
+import { checkKernel, prepareKernel } from './kernel.ts'
 import { prepareFiles, Shop, type Tool } from './shop.ts'
 import { withDocker, withKernel, withPodmanAndRunc } from './systems.ts'
 import { TinyStack } from './tiny-stack.ts'
@@ -108,7 +108,6 @@ async function checkKernelWithDocker(scratch: string): Promise<string> {
     stack.exceedMemory,
     new Shop(machine, 'docker').stopFnd,
   ])
-  await expectFanotify(machine)
   return await describeSystem(machine, 'docker')
 }
 

@@ -6,6 +6,7 @@ import { expect } from 'bun:test'
 import type { WireServiceUsage } from '../../../src/wire/services.ts'
 import { until } from '../../until.ts'
 import type { RootShell } from '../service/root-shell.ts'
+import { expectFanotify } from './kernel.ts'
 
 const waitMs = 600_000
 const mib = 1 << 20
@@ -127,7 +128,7 @@ export class TinyStack {
   }
 
   readonly runDoctor = async (): Promise<void> => {
-    // Under emulation, the doctor's test function may miss its deadline, which fails the command.
+    // The command fails after a crash of fnd, and if its test function misses its deadline.
     const { text: report } = await this.#machine.attempt('fnd doctor')
     console.log(report.replace(/^ +ok .*\n?/gm, ''))
     const measures = ['memory', 'cpu', 'process-count'].map(name => `containers: ${name}`)
@@ -207,6 +208,7 @@ export class TinyStack {
     ])
     const [after = 0] = await countRows(db)
     await until(async () => Math.min(...(await countRows(db))) > after, 'it writes on', waitMs)
+    await expectFanotify(machine)
     await machine.run(`fnd volumes restore shop/db ${JSON.parse(taken).number} --yes`)
     await this.connectDirectly()
     const [second = 0, first = 0] = await countRows(await this.#find('db'))
@@ -217,8 +219,11 @@ export class TinyStack {
 
   readonly exceedMemory = async (): Promise<void> => {
     const { id, pid } = await this.#find('db')
+    const warning = 'shop/db ran out of memory'
+    // The container in which `enter` ran out of memory has since stopped in order.
+    expect((await this.#machine.attempt('fnd status')).text).not.toContain(warning)
     await this.#machine.run(`echo > /proc/${pid}/root/tmp/grow`)
-    await this.#waitForText('fnd status', 'shop/db ran out of memory')
+    await this.#waitForText('fnd status', warning)
     await this.connectDirectly()
     expect((await this.#find('db')).id).not.toBe(id)
   }
@@ -263,7 +268,7 @@ function pathOf(cgroup: string): string {
   return cgroup.slice('/sys/fs/cgroup'.length)
 }
 
-/** A script that ends when the kernel has frozen the container. It polls without a fork. */
+/** A script that ends when the kernel has frozen the container. */
 function awaitFreeze({ cgroup }: Container): string {
   return `until [[ $(< ${cgroup}/cgroup.events) = *'frozen 1'* ]]; do
     (( SECONDS < ${waitMs / 1000} )); read -t 0.02 <> <(:) || :; done`
