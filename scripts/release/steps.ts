@@ -1,5 +1,4 @@
 /** What a release must pass. A step's name selects it, and names its log. */
-import { existsSync } from 'node:fs'
 import { faultNames as callFaultNames } from '../../test/system/chaos/calls/faults.ts'
 import { faultNames } from '../../test/system/chaos/nemesis.ts'
 import { hostChecks } from '../../test/system/hosts/checks.ts'
@@ -23,18 +22,13 @@ export interface Step {
 const everyFault = `--rounds ${faultNames.length}`
 const everyCallFault = `--rounds ${callFaultNames.length}`
 
-/** Without KVM, Docker in QEMU misses fnd's deadline for its responses. */
-const hosts = Object.keys(hostChecks).filter(
-  name => name !== 'kernel-docker' || existsSync('/dev/kvm'),
-)
-
 function soak(name: string): Step {
   return { name: `soak/${name}`, command: `scripts/soak.ts --only ${name} --hours 0.1 --cores 1` }
 }
 
 export const steps: readonly Step[] = [
   { name: 'ci/all', command: 'scripts/ci.ts --all --resume', isFirst: true },
-  ...hosts.map(name => ({
+  ...Object.keys(hostChecks).map(name => ({
     name: `hosts/${name}`,
     command: `scripts/hosts.ts ${name}`,
     isFirst: true,
