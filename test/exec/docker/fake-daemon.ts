@@ -30,6 +30,7 @@ export class FakeContainer {
   readonly #label: ServiceLabel
   labels: Record<string, string> = { [nodeLabel]: 'node' }
   networkMode = 'bridge'
+  result = { ExitCode: 0, OOMKilled: false }
   state: 'running' | 'signalled' | 'exited' | 'killed' = 'running'
 
   constructor(label: ServiceLabel) {
@@ -58,7 +59,7 @@ export class FakeContainer {
       Labels,
       Config: { Labels },
       HostConfig: { NetworkMode: this.networkMode },
-      State: { Running: this.isRunning, Paused: false, Pid: 0, ExitCode: 0 },
+      State: { Running: this.isRunning, Paused: false, Pid: 0, ...this.result },
       Mounts: this.#label.volume ? [{ Source: '/data/volumes/id/1/files/data' }] : [],
     }
   }
@@ -67,8 +68,11 @@ export class FakeContainer {
 export class FakeDaemon implements AsyncDisposable {
   readonly launcher: ContainerLauncher
   readonly dataDir = mkdtempSync(join(tmpdir(), 'fnd-daemon-'))
-  /** The options of each request to create a container. The daemon refuses all of them. */
+  /** The options of each request to create a container. */
   readonly creations: Record<string, unknown>[] = []
+  refusesCreation = false
+  /** The actions whose requests lose their connection. */
+  readonly dropped = new Set<string>()
   readonly #containers = new Map<string, FakeContainer>()
   readonly #resources = new DisposableStack()
 
@@ -120,20 +124,22 @@ export class FakeDaemon implements AsyncDisposable {
     return all.filter(({ labels }) => nodeId === undefined || labels[nodeLabel] === nodeId)
   }
 
-  #refuseCreation(socket: Socket, received: string): void {
+  #create(socket: Socket, received: string): void {
     const [head = '', body = ''] = received.split('\r\n\r\n')
     if (Buffer.byteLength(body) < Number(/^content-length: (\d+)/im.exec(head)?.[1]))
-      return void socket.once('data', more => this.#refuseCreation(socket, received + more))
+      return void socket.once('data', more => this.#create(socket, received + more))
     this.creations.push(JSON.parse(body))
-    respond(socket, 500, { message: 'create failed' })
+    if (this.refusesCreation) respond(socket, 500, { message: 'create failed' })
+    else respond(socket, 201, { Id: this.add().id })
   }
 
   #serve(socket: Socket, head: string): void {
     const [, id, action = 'delete'] = /^\w+ \/containers\/([\w-]+)(?:\/(\w+))?/.exec(head) ?? []
     if (/^GET \/(?:info|version|images)\b/.test(head)) return respond(socket, 200, { Config: {} })
     if (id === undefined) return respond(socket, 200)
-    if (id === 'create') return this.#refuseCreation(socket, head)
+    if (id === 'create') return this.#create(socket, head)
     if (id === 'json') return respond(socket, 200, this.#list(decodeURIComponent(head)))
+    if (this.dropped.has(action)) return void socket.destroy()
     const container = this.#containers.get(id)
     if (container === undefined) return respond(socket, 404, { message: 'no such container' })
     if (container.failing.has(action)) return respond(socket, 500, { message: `${action} failed` })
