@@ -58,6 +58,7 @@ export async function startNode(
   const reporting = openReporting(opening, workloads)
   const node: Api = openApi(opening, reporting)
 
+  await node.cluster.waitForOwnElection()
   const server = await listenForClients(node, listen)
   beginWork(opening, node, server)
   beforeAnnouncing?.()

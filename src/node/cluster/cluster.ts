@@ -6,6 +6,7 @@
 import { type BackupCollector, type Backups, makeBackups } from '../../backup/backup.ts'
 import { shareWaitingFiles } from '../../backup/waiting-files.ts'
 import { assert, ignoreOperational, type StartError } from '../../base/errors.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
 import { Announcer } from '../../cluster/members/announcer.ts'
 import type { WipeDetector } from '../../cluster/members/data-directory/wipe-detector.ts'
@@ -17,6 +18,7 @@ import type { DamageReports } from '../../health/damage.ts'
 import type { SafeMode } from '../../health/safe-mode.ts'
 import type { NodeKeys } from '../../keys/keys.ts'
 import { watchUnreadable } from '../../keys/unreadable.ts'
+import { isOnlyVoter } from '../../raft/core/voters.ts'
 import type { Store } from '../../store/replica.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
@@ -50,6 +52,8 @@ export interface ClusterNode extends ClusterParts, AsyncDisposable {
   useVolumes(volumes: LazyVolumes): void
   /** Publishes the URL of the HTTP API to the cluster, once its port is open. */
   announce(apiPort: number): void
+  /** Lets a sole voter elect itself, so that its first clients do not find it without a leader. */
+  waitForOwnElection(): Promise<void>
   /** Does nothing unless this node is the leader and another voter can take over. */
   transferLeadership(): Promise<void>
 }
@@ -96,6 +100,7 @@ export async function openCluster(deps: ClusterNodeDeps): Promise<ClusterNode> {
     stopRequested: node.stopRequest.promise,
     beforeLeaving: drain => void later.drains.push(drain),
     announce,
+    waitForOwnElection: () => waitForOwnElection(node),
     transferLeadership: () => transferLeadership(store, members),
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
@@ -151,6 +156,14 @@ function backupsOf(node: ConnectedMember, later: LaterParts): ClusterNode['backu
     takeUnwrittenSnapshot: name => volumes().takeUnwrittenSnapshot(name),
     snapshotTogether: ids => volumes().snapshotTogether(ids),
   })
+}
+
+/** The vote must reach the disk. Calls need no leader, so a full or stalled disk ends the wait. */
+async function waitForOwnElection({ clock, store }: ConnectedMember): Promise<void> {
+  const { member, identity } = store
+  if (!isOnlyVoter(member.status().confState, identity.nodeId)) return
+  const isOver = () => member.role === 'leader' || member.isDiskFull
+  await pollUntil(clock, isOver, { pollMs: 1, timeoutMs: 5000 })
 }
 
 async function transferLeadership(store: Store, members: Members): Promise<void> {
