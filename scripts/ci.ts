@@ -1,11 +1,11 @@
 /** The program behind `.ci/run`. It needs root, and ends with the line `N passed, N failed`. */
-import { execFileSync, spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { version } from '../package.json' with { type: 'json' }
 import { prepareSystem } from './system-packages.ts'
 import { planCi } from './testing/ci-steps.ts'
 import { root } from './testing/command.ts'
+import { readChange } from './testing/git.ts'
 import type { Counts, Job, Step } from './testing/job.ts'
 import { budgets, partCount } from './testing/plan.ts'
 import { type PassedJob, Progress } from './testing/progress.ts'
@@ -53,23 +53,6 @@ function choosePart(commit: string): number | 'all' {
   return (Number.parseInt(commit, 16) % partCount) + 1
 }
 
-function git(...args: string[]): string {
-  return execFileSync('git', args, { cwd: root, encoding: 'utf8' }).trim()
-}
-
-/** Without `--since`, the change is what has not been pushed, or else the last commit. */
-function findChangedPaths(): string[] {
-  const isCommit = (name: string): boolean =>
-    spawnSync('git', ['cat-file', '-e', `${name}^{commit}`], { cwd: root }).status === 0
-  if (flags.since !== undefined && !isCommit(flags.since))
-    throw new Error(`--since ${flags.since} is not a commit of this clone.`)
-  const bases = flags.since === undefined ? ['@{upstream}', 'HEAD~'] : [flags.since]
-  const changes = bases
-    .filter(isCommit)
-    .map(base => git('diff', '--name-only', '--merge-base', base))
-  return changes.find(text => text !== '')?.split('\n') ?? []
-}
-
 /** As in the release check, results outlast later commits, but not the version. */
 function openProgress(): Progress | undefined {
   if (!flags.all || words.length > 0) return undefined
@@ -93,10 +76,11 @@ function printLeftOut(missing: readonly Job[], earlier: readonly PassedJob[]): v
 }
 
 async function main(): Promise<Counts> {
-  const commit = git('rev-parse', 'HEAD').slice(0, 8)
+  const change = readChange(root, flags.since)
+  const { commit } = change
   const part = choosePart(commit)
   const copy = new UnprivilegedCopy()
-  const { steps, postponed } = planCi(part, { commit, paths: findChangedPaths() }, copy)
+  const { steps, postponed } = planCi(part, change, copy)
   const chosen = keepJobs(steps, ({ name }) => matchesAny(name, words))
   const jobs = chosen.flatMap(step => step.jobs)
   const unmatched = words.find(word => !jobs.some(({ name }) => matchesAny(name, [word])))

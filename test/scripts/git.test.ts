@@ -1,0 +1,35 @@
+import { expect, test } from 'bun:test'
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { readChange } from '../../scripts/testing/git.ts'
+
+test('CI looks at the files that are not pushed, or else at those of the last commit', () => {
+  const cwd = mkdtempSync(join(tmpdir(), 'fnd-git-'))
+  using _ = { [Symbol.dispose]: () => rmSync(cwd, { recursive: true }) }
+  const env = { PATH: process.env.PATH, HOME: cwd }
+  const git = (line: string) => execFileSync('git', line.split(' '), { cwd, env, stdio: 'pipe' })
+  const commit = (name: string) => {
+    writeFileSync(join(cwd, name), name)
+    git('add .')
+    git(`-c user.name=test -c user.email=test@example.com commit -m ${name}`)
+  }
+  git('init')
+  commit('a')
+  expect(readChange(cwd).paths).toEqual([])
+
+  commit('b')
+  git('branch pushed')
+  git('branch --set-upstream-to pushed')
+  expect(readChange(cwd).paths).toEqual(['b'])
+
+  commit('c')
+  commit('d')
+  expect(readChange(cwd).paths).toEqual(['c', 'd'])
+  expect(readChange(cwd, 'HEAD~3').paths).toEqual(['b', 'c', 'd'])
+  expect(() => readChange(cwd, 'nowhere')).toThrow('--since nowhere is not a commit')
+
+  git('mv a moved')
+  expect(readChange(cwd, 'HEAD').paths).toEqual(['a', 'moved'])
+})
