@@ -103,6 +103,15 @@ test('the CLI uses the token of the announced server', async () => {
   expect(elsewhere.stderr).toContain(`you have a server running at ${server.url}`)
 })
 
+test('a listed server that does not respond is not suggested in its own place', async () => {
+  using killed = startUnreachableServer()
+  const state = join(dir, 'f')
+  announceServer(join(state, 'fnd'), { ...one, url: killed.url })
+  const env = { XDG_STATE_HOME: state }
+  const { stderr } = await runCli(['apps', 'list', '--url', killed.url], { env })
+  expect(stderr).toEndWith('start one with: fnd\n')
+})
+
 test('settings of the client', () => {
   const urlOf = (env: Record<string, string>, url?: string) => {
     const read = readClientConfig(url === undefined ? {} : { url }, env)

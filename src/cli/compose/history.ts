@@ -21,9 +21,10 @@ export interface Deployment extends MountHistory {
 }
 
 const fileModesKey = annotationKeyOf(functionSettings.service.fileModes)
-const mountsIn = (stored: unknown) => namedMounts.read(String(stored ?? '')) ?? []
+const namedMountsKey = annotationKeyOf(functionSettings.volume.namedMounts)
+
 export const mountsOf = (fn: WireFn) =>
-  mountsIn(fn.annotations?.[annotationKeyOf(functionSettings.volume.namedMounts)])
+  namedMounts.read(String(fn.annotations?.[namedMountsKey] ?? '')) ?? []
 
 export async function fetchDeployment(
   client: FndClient,

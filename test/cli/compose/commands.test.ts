@@ -55,6 +55,7 @@ test.each([
   ['deploy compose.yaml --host a.example', /set x-fnd.host in the service/],
   ['deploy compose.yaml --memory 64', /set mem_limit/],
   ['deploy compose.yaml web', /too many arguments/],
+  ['deploy compose.yaml bad.yml web', /too many arguments: web\n/],
   ['deploy . --profile tools', /only applies to a Compose file/],
   ['deploy', /^compose.yaml is read only if you name it: fnd deploy compose.yaml\n/],
 ])('%s is refused', async (line, reason) => {

@@ -60,6 +60,7 @@ services:
     const { code, stderr } = await work.run('deploy compose.yaml')
     expect(code, stderr).toBe(0)
     expect(stderr).toContain('warning: shop was deployed with ops/fnd.yaml')
+    expect(stderr).toContain('other settings from there are removed')
     expect(hintIn(stderr)).toBe('deploy compose.yaml ops/fnd.yaml')
     expect(await visitAll()).toEqual(intended)
     expect(await work.json('triggers list shop')).toEqual(triggers)

@@ -209,6 +209,10 @@ test('a deploy shows a failed first start, and a presumed job that does not end'
   shop.write({ ...services, bot: service('exec sleep 999', { restart: 'no' }) })
   const stuck = shop.user.start('deploy compose.yaml')
   await stuck.prints('bot: the deploy has waited 30 s')
+  await until(
+    async () => /the job shop\/bot has been running/.test((await shop.user.run('status')).stdout),
+    'fnd status names the job',
+  )
   await shop.user.ok('abort shop')
   expect(await stuck.ended).toMatch(/waited 30 s.* set x-fnd\.run_once: false/)
 })
