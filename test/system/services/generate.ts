@@ -1,5 +1,7 @@
 /** Makes applications with their frameworks' own tools. The installs need the npm registry. */
+
 import { mkdirSync } from 'node:fs'
+import { inRunnerNetwork } from '../runner-network.ts'
 
 /** Runs the command that follows in a network that has only loopback. */
 export const offline = `unshare --net sh -c 'ip link set lo up && exec "$@"' sh`
@@ -44,6 +46,6 @@ export async function generated(name: string, script: string): Promise<string> {
   const dir = `${cache}/${name}-${Bun.hash(script).toString(16)}`
   const command = ['flock', '-o', `${dir}.lock`, 'sh', '-ec', generateOnce, 'sh', dir, script]
   const words = command.map(word => `'${word.replaceAll("'", `'\\''`)}'`)
-  await shell(`nsenter --net --target ${process.ppid} ${words.join(' ')}`, cache)
+  await shell([...inRunnerNetwork, ...words].join(' '), cache)
   return dir
 }

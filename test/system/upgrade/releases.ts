@@ -3,6 +3,7 @@ import { mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
+import { inRunnerNetwork } from '../runner-network.ts'
 
 export interface Release {
   readonly commit: string
@@ -34,7 +35,8 @@ export async function binaryOf({ commit }: Release): Promise<string> {
   const binary = join(cache, `fnd-${commit}`)
   mkdirSync(cache, { recursive: true })
   // Test files run at the same time, and the first one builds for all.
-  const build = $`flock -o ${binary}.lock sh -ec ${buildScript} sh ${commit} ${binary}`
+  const locked = ['flock', '-o', `${binary}.lock`]
+  const build = $`${[...inRunnerNetwork, ...locked]} sh -ec ${buildScript} sh ${commit} ${binary}`
   const { exitCode, stderr } = await build.cwd(root).quiet().nothrow()
   if (exitCode !== 0) throw new Error(`building ${commit} failed:\n${stderr}`)
   return binary
