@@ -20,10 +20,12 @@ export function diskCheck(disk: DiskSpace): ReadyCheck {
     : { name: 'disk', ok: false, reason: 'the data directory is out of space', retryAfterS: 60 }
 }
 
-/** A node that has functions in containers is not ready without the Docker daemon. */
+/** A node is not ready without Docker if it has functions in containers that are not stopped. */
 export function dockerCheck({ docker, runner }: ExecParts): ReadyCheck {
   const { state, address, isConfigured } = docker.engine
-  const hasImages = runner.pool.knownSpecs().some(spec => docker.driver.takes(spec.image))
+  const hasImages = runner.pool
+    .knownSpecs()
+    .some(spec => !spec.isStopped && docker.driver.takes(spec.image))
   const isRequired = hasImages || (isConfigured && state.kind === 'down')
   if (state.kind === 'up' || !isRequired) return { name: 'docker', ok: true }
   const cause = state.kind === 'down' ? state.reason : `no daemon at ${address}`
