@@ -139,7 +139,10 @@ export function irreplaceableOn(members: readonly Member[], volume: string): Mem
 
 /** The other members that are not up, if the one on this volume is. The quorum may depend on it. */
 export function missingBeside(members: readonly Member[], volume: string): Member[] {
-  if (!members.some(one => one.volume === volume && one.condition === 'up')) return []
+  // A member already votes in its first seconds, and still does while its volume is busy.
+  const isServing = ({ condition, hasProcess }: Member): boolean =>
+    condition === 'up' || condition === 'new' || (condition === 'unknown' && hasProcess)
+  if (!members.some(one => one.volume === volume && isServing(one))) return []
   return members.filter(one => one.volume !== volume && one.condition !== 'up')
 }
 

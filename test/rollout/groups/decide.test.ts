@@ -9,6 +9,7 @@ import {
   irreplaceableOn,
   type Member,
   maySpread,
+  missingBeside,
 } from '../../../src/rollout/groups/decide.ts'
 import { memberStep } from '../../../src/volumes/groups/decide.ts'
 
@@ -22,7 +23,7 @@ function groupOf(text: string): Member[] {
     condition: words.split(' ')[0] as Condition,
     isPrimary: /primary|standby/.test(text) ? words.includes('primary') : undefined,
     rollout: (['waiting', 'begun'] as const).find(one => words.includes(one)),
-    hasProcess: /^(up|new|crashing)|unhealthy/.test(words),
+    hasProcess: /^(up|new|crashing)|unhealthy|busy/.test(words),
     isMoving: words.includes('moving'),
   }))
 }
@@ -91,6 +92,18 @@ test.each([
   ['stopped, stopped', false],
 ])('the first of "%s" is irreplaceable: %p', (text, expected) => {
   expect(irreplaceableOn(groupOf(text), 'm0') !== undefined).toBe(expected)
+})
+
+test.each([
+  ['up, up, up', []],
+  ['up, up, stopped', ['m2']],
+  ['new, up, stopped', ['m2']],
+  ['unknown busy, down, up', ['m1']],
+  ['unknown, down, up', []],
+  ['crashing, up, stopped', []],
+  ['down unhealthy, up, stopped', []],
+])('in the group %s, replacing the first member has to wait for %j', (text, expected) => {
+  expect(missingBeside(groupOf(text), 'm0').map(one => one.path)).toEqual(expected)
 })
 
 test('a standby leaves a shared node, and only while all members are up', () => {
