@@ -25,7 +25,7 @@ import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
 import { hasVolume } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { ReleaseEvent } from '../wire/deploys.ts'
-import { moveWaitMsMax } from './moves/command-gate.ts'
+import { holdMs, moveWaitMsMax } from './moves/command-gate.ts'
 import { runReleaseMethod } from './release-method.ts'
 import type { RunningReleases } from './running-releases.ts'
 import type { ProcessesDeps, ReleasePlan, RunReleases } from './types.ts'
@@ -73,6 +73,8 @@ export async function runReleases(
 
 async function waitForMove({ commandGate }: RunDeps, app: string, writer: Writer): Promise<void> {
   const isOver = (): boolean => writer.signal.aborted || !commandGate.isClosed(app, 'release')
+  // The hold of a quick move outlasts it, and a move that is over must not be announced.
+  await pollUntil(systemClock, isOver, { pollMs: retryMs, timeoutMs: holdMs + retryMs })
   if (isOver()) return
   writer.write({ event: 'output', text: 'fnd: waiting for a move or a drain of this app\n' })
   await pollUntil(systemClock, isOver, { pollMs: retryMs, timeoutMs: moveWaitMsMax })

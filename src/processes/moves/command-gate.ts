@@ -25,7 +25,7 @@ export const moveWaitMsMax = 900_000
 const pollMs = 500
 const triesMax = 10
 /** A hold outlasts its request until the leader has begun the move. */
-const holdMs = 3000
+export const holdMs = 3000
 
 type CommandKind = 'schedule' | 'release'
 
