@@ -20,7 +20,7 @@ export const containerStacks: Stacks = {
 
   async 'the numbers of a port are swapped'(run) {
     run.define({ web: { script: serve, ports: ['8000:9010'], 'x-fnd': { start_timeout: 10 } } })
-    await run.up({ row: 'a published port that does not open', compose: 'ok', fnd: 'fails' })
+    await run.up({ row: 'a web port that does not open', compose: 'ok', fnd: 'fails' })
     await run.visit('web', 8000, 'no page')
     run.define({ web: { script: serve, ports: ['9010:8000'] } })
     await run.up()
