@@ -1,6 +1,6 @@
 /**
- * A machine with a kernel of its own, in QEMU with one processor. It is emulated unless the host
- * has KVM. It reaches no network, and is reached with ssh on a loopback port.
+ * A machine with a kernel of its own, in QEMU with one emulated processor. It reaches no network,
+ * and is reached with ssh on a loopback port.
  */
 import { join } from 'node:path'
 import { $ } from 'bun'
@@ -57,7 +57,8 @@ export class VirtualMachine extends RootShell implements AsyncDisposable {
     this.#dir = dir
     this.#port = port
     const options = {
-      machine: 'q35,accel=kvm:tcg',
+      // On some virtual hosts, KVM opens and then halts the guest, so QEMU would not fall back.
+      machine: 'q35,accel=tcg',
       // The oldest processor that fnd supports.
       cpu: 'Nehalem',
       smp: '1',
