@@ -1245,8 +1245,8 @@ export const mutations: readonly Mutation[] = [
     'a container that is cut off outlasts the lease',
     ['survivors'],
     'src/node/survivors.ts',
-    'this.#mayMove(label, route) ? leaseMs : waitMsMax',
-    'waitMsMax',
+    'this.#mayMove(label, route) ? leaseMs : ',
+    '',
   ),
   singleEdit(
     '71d',

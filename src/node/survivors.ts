@@ -149,7 +149,8 @@ export class SurvivorAdoption implements Disposable {
   }
 
   #whyOverdue(label: ServiceLabel, route: FnRoute | undefined, waitedMs: number) {
-    const limitMs = this.#mayMove(label, route) ? leaseMs : waitMsMax
+    const { engine } = this.#deps.exec.docker
+    const limitMs = this.#mayMove(label, route) ? leaseMs : engine.deadlineMsOf(waitMsMax)
     return waitedMs < limitMs ? undefined : `it was not adopted within ${limitMs / 1000} s`
   }
 

@@ -19,6 +19,7 @@ const unchanged = {
   nodes: [thisNode, otherNode],
   runsElsewhere: false,
   isSafeMode: false,
+  dockerTimeoutMs: 30_000,
   majority: 'heard' as 'heard' | 'reachable' | 'unreachable',
   catchUp: (): Promise<void> => Promise.resolve(),
 }
@@ -62,7 +63,10 @@ async function decide(situation: Situation, waitedMs = 500): Promise<string> {
       },
     },
     exec: {
-      docker: { driver: { survivors } },
+      docker: {
+        driver: { survivors },
+        engine: { deadlineMsOf: (ms: number) => Math.max(ms, given.dockerTimeoutMs) },
+      },
       runner: { memory: { admitSurvivors: () => undefined } },
       specs: { of: specOf },
       invocations: { specOf, prewarm: adopt },
@@ -105,6 +109,8 @@ test.each<[string, Situation, number]>([
   ['a volume that fails over', failover, leaseMs],
   ['a private port', cache, leaseMs],
   ['a volume that stays', {}, 60_000],
+  ['a volume on a slow server', { dockerTimeoutMs: 300_000 }, 300_000],
+  ['a failover on a slow server', { ...failover, dockerTimeoutMs: 300_000 }, leaseMs],
   ['the only node', { ...failover, nodes: [thisNode] }, 60_000],
 ])('the wait without a majority is limited for %s', async (_, situation, limitMs) => {
   const given = { ...situation, ...cutOff }
