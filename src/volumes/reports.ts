@@ -124,8 +124,13 @@ export class VolumeReports {
 
   #unavailableWarning(volume: Volume, reason: string): Warning {
     const warning = unavailableWarning(volume, reason)
+    if (!this.#isMounted(volume)) return { ...warning, hint: leftoverHint(volume.name) }
     const hasOthers = this.#service.placement.apartFrom(volume.name).length > 0
     return hasOthers ? { ...warning, hint: replaceHint(volume.name) } : warning
+  }
+
+  #isMounted({ name }: Volume): boolean {
+    return this.#service.users.members.of(name).length > 0
   }
 
   /** Why the home cannot hand the volume over. */
@@ -239,6 +244,7 @@ export class VolumeReports {
         const warning = this.#unavailableWarning(volume, `${node} does not respond`)
         const movable = view.all().filter(one => one.home === home && !placement.groupOf(one.name))
         if (movable.length === 1 || !movable.includes(volume)) return warning
+        if (!this.#isMounted(volume)) return warning
         const hint = `repair its node, or let all its volumes go on from their snapshots: fnd volumes move-all ${home} <node> --force`
         return { ...warning, hint }
       }
@@ -296,6 +302,11 @@ function unavailableWarning(volume: Volume, reason: string): Warning {
     subject: volume.name,
     hint: `repair its node, or go on from that snapshot: fnd volumes move ${shellWord(volume.name)} <node> --force`,
   }
+}
+
+function leftoverHint(name: string): string {
+  const word = shellWord(name)
+  return `no service mounts it. To keep it, repair its node or run fnd volumes move ${word} <node> --force; to delete it, run: fnd volumes rm ${word}`
 }
 
 /** Without the volume's row, only the operator knows whose files the directory has. */

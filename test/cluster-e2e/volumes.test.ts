@@ -90,3 +90,20 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
   await restored.start()
   await ledger.check(restored)
 }, 300_000)
+
+test('the warning about a leftover volume on a lost node says how to delete it', async () => {
+  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+  using user = new Workspace(cluster.node(0), { ...ledgerFiles, 'data/keep': '' })
+  await user.ok('deploy . --app shop --name web --volume data')
+  const [{ node }] = (await cluster.node(0).api('GET', '/fnd/v1/volumes')).items
+  if (node !== 2) await user.ok('volumes move shop/web 2')
+  await user.ok('fns rm shop/web')
+  await cluster.node(1).stop('SIGKILL')
+  const removal = await until(
+    async () => /to delete it, run: fnd (.*)/.exec((await user.run('status')).stdout)?.[1],
+    'fnd status has the hint',
+  )
+  expect(await user.fails('backup incomplete')).toContain('volume shop/web')
+  await user.ok(`${removal} --yes`)
+  await user.ok('backup whole')
+})

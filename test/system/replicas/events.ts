@@ -95,6 +95,9 @@ async function undoMigration({ site, ledger }: Scene): Promise<void> {
 async function restoreBackup({ site, ledger }: Scene): Promise<void> {
   const heading = 'Restore a backup on one new machine'
   const [old, startMs] = [site.hosts, performance.now()]
+  // The volume of the single database may be on a replaced machine, and then fails the backup.
+  const hasFormerVolume = /^notes\/db /m.test(await runInExample(site, 'fnd volumes'))
+  if (hasFormerVolume) await runInExample(site, 'fnd volumes rm notes/db --yes')
   await follow(site, heading)
   const { machine } = await site.boot()
   const path = 'examples/notes-replicated/fnd.backup'
