@@ -60,7 +60,6 @@ const completed = { condition: 'service_completed_successfully' }
 const db = {
   command: 'nc -ll -p 7000 -e touch /tmp/set-up',
   healthcheck: { test: 'cat /tmp/set-up' },
-  'x-fnd': { start_timeout: 45 },
 }
 
 test.concurrent.each([
