@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import type { ExecConfig } from '../../config/config.ts'
 import { removeTree } from '../files/remove-tree.ts'
+import { unmountBelow } from '../files/unmount.ts'
 import { openFilesHardMax } from '../host/host.ts'
 import { openCgroups } from './cgroups/open.ts'
 import { Reaper } from './child.ts'
@@ -56,6 +57,8 @@ export async function openHost(options: HostOptions): Promise<OpenedHost> {
     await Bun.sleep(10)
     left = findLeft()
   }
+  // Releases up to 0.7.0 could leave a volume mounted in the files that are removed here.
+  unmountBelow(join(runDir, 'work'))
   removeTree(runDir)
   const sandboxOptions = await writeRunFiles(runDir)
   const uids = new UidRange(ownBlock(hash.readUInt16BE(0)), readIdMaps())

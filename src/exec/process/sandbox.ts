@@ -23,6 +23,7 @@ import {
   CLONE_NEWNS,
   CLONE_NEWPID,
   CLONE_NEWUTS,
+  MOUNT_ATTR_RDONLY,
   MOVE_MOUNT_F_EMPTY_PATH,
   MS_NODEV,
   MS_NOEXEC,
@@ -309,7 +310,7 @@ class NamespaceSandbox implements Sandbox {
 
 /** Mounts a path of the host read-only. */
 function addMount(script: Script, source: string, target: string, fds: DisposableStack): void {
-  const fd = fds.adopt(openTree(source), closeSync)
+  const fd = fds.adopt(openTree(source, MOUNT_ATTR_RDONLY), closeSync)
   script.must('move_mount', fd, '', AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH)
 }
 

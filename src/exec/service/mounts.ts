@@ -2,14 +2,11 @@
 import { closeSync, existsSync, openSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import {
-  AT_EMPTY_PATH,
   AT_FDCWD,
   AT_SYMLINK_NOFOLLOW,
   CLONE_NEWNS,
   CLONE_NEWUSER,
   MOUNT_ATTR_IDMAP,
-  MOUNT_ATTR_NODEV,
-  MOUNT_ATTR_NOSUID,
   MOUNT_ATTR_RDONLY,
   MOVE_MOUNT_F_EMPTY_PATH,
   MS_BIND,
@@ -17,11 +14,10 @@ import {
   MS_NOSUID,
   O_CREAT,
   O_WRONLY,
-  OPEN_TREE_CLOEXEC,
-  OPEN_TREE_CLONE,
 } from '../../linux/constants.ts'
-import { mustSyscall, reap, Script } from '../../linux/syscall.ts'
+import { reap, Script } from '../../linux/syscall.ts'
 import type { VolumeDir } from '../files/volume.ts'
+import { openTree } from '../process/namespaces/root.ts'
 import type { Mounts } from '../process/sandbox.ts'
 import { addHostVolumes, stepsTo } from './volume-mounts.ts'
 
@@ -55,17 +51,7 @@ export function sandboxMounts(files: SandboxFiles): Mounts {
         .must('mkdirat', AT_FDCWD, join(scratchDir, name), 0o755)
         .must('fchownat', AT_FDCWD, join(scratchDir, name), uid, uid, 0)
     const attach = (source: string, target: string, attributes: number, usersFd = 0) => {
-      const fd = fds.adopt(
-        mustSyscall('open_tree', AT_FDCWD, source, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC),
-        closeSync,
-      )
-      const attr = BigUint64Array.of(
-        BigInt(attributes | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV),
-        0n,
-        0n,
-        BigInt(usersFd),
-      )
-      mustSyscall('mount_setattr', fd, '', AT_EMPTY_PATH, attr, attr.byteLength)
+      const fd = fds.adopt(openTree(source, attributes, usersFd), closeSync)
       script.must('move_mount', fd, '', AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH)
     }
     const size = `size=${bytesMax},nr_inodes=${Math.max(4096, bytesMax / 4096)}`

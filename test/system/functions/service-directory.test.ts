@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'bun:test'
 import { existsSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
+import { binary, Fnd } from '../../e2e/fnd.ts'
 import { deployService, tryService } from '../../exec/service/setup.ts'
 import { testWorkspace } from '../../exec/service/workspace-contract.ts'
 
@@ -50,4 +51,13 @@ describe('as an ordinary user', () => {
 describe('as an ordinary user without user namespaces', () => {
   const limit = 'echo 1 > /proc/sys/user/max_user_namespaces'
   testWorkspace(['unshare', '--map-root-user', ...inShell(`${limit} && exec ${asUser}`)], false)
+})
+
+test('a start keeps a volume that an earlier release left mounted in a copy', async () => {
+  await using fnd = new Fnd()
+  const point = '"$FND_DATA/run/work/1/app/my data"'
+  const leak = `mkdir -p volume ${point} && echo rows > volume/db && mount --bind volume ${point}`
+  await fnd.start('unshare', ['--mount', ...inShell(`${leak} && exec`), binary])
+  expect(readFileSync(join(fnd.dir, 'volume/db'), 'utf8')).toBe('rows\n')
+  expect(existsSync(join(fnd.dataDir, 'run/work/1'))).toBe(false)
 })

@@ -252,7 +252,9 @@ test('values with quotes and spaces reach the server as they were given', async 
 test('a web service writes to an overlay under the unit', async () => {
   await run(`mkdir -p site && echo deployed > site/a.txt
     echo 'Bun.serve({ fetch: () => new Response(Bun.file("a.txt")) })' > site/server.js
-    ./fnd service install
+    # The machine's own root is an overlay, so a copy there would look like one too.
+    mount -t tmpfs tmpfs /mnt
+    ./fnd service install --data /mnt/data
     ./fnd deploy site --app default --start 'stat -fc %T . >> a.txt && node server.js'`)
   expect(await run('curl -fsS http://127.0.0.1:8080/t/default/site')).toMatch(/^deployed\noverlay/)
 })
@@ -265,4 +267,17 @@ test('an upgrade brings CAP_LEASE, and a volume works under the unit', async () 
   await run('./fnd service install')
   const restart = () => run('systemctl restart fnd')
   await checkVolume(machine, { fnd: './fnd', port: 8080, restart })
+})
+
+test('a volume keeps its files under the unit on a host that allows no overlay', async () => {
+  const noUserNamespaces = '[Service]\nRestrictNamespaces=~user\n'
+  await machine.write('/etc/systemd/system/fnd.service.d/copies.conf', noUserNamespaces)
+  await run('rm -f /tmp/ledger.backup; ./fnd service install')
+  const restart = () => run('systemctl restart fnd')
+  await checkVolume(machine, { fnd: './fnd', port: 8080, restart })
+  const journal = await run(
+    `journalctl -o cat _SYSTEMD_INVOCATION_ID=${await show('InvocationID')}`,
+  )
+  expect(journal).toContain('the host allows no overlay')
+  expect(journal).toContain('"isolation":"namespaces"')
 })

@@ -28,9 +28,9 @@ import { reap, Script, syscall } from '../../../linux/syscall.ts'
 import { etcPaths } from '../etc.ts'
 
 /** `struct mount_attr`: set, clear, propagation, userns. */
-const attrOf = (set: number): BigUint64Array => BigUint64Array.of(BigInt(set), 0n, 0n, 0n)
+const attrOf = (set: number, propagation = 0, usersFd = 0): BigUint64Array =>
+  BigUint64Array.of(BigInt(set), 0n, BigInt(propagation), BigInt(usersFd))
 const readOnlyAttr = attrOf(MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID)
-const readOnlyNoDevAttr = attrOf(MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV)
 const noDevAttr = attrOf(MOUNT_ATTR_NODEV)
 
 export const systemDirs = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/libx32', '/nix']
@@ -60,18 +60,18 @@ export interface SandboxOptions {
  */
 export type OldRoot = 'unmounted' | 'covered'
 
-/** Returns a descriptor for a detached, read-only mount of a directory. */
-export function openTree(path: string): number {
+/**
+ * Returns a descriptor for a detached mount of a path, without devices and setuid. `usersFd` is the
+ * user namespace for `MOUNT_ATTR_IDMAP`.
+ *
+ * The mount is private, because under systemd its source is shared. A volume that is mounted inside
+ * it would then also appear in fnd's own namespace, and be deleted with the instance's files.
+ */
+export function openTree(path: string, attributes: number, usersFd = 0): number {
   const fd = syscall('open_tree', AT_FDCWD, path, OPEN_TREE_CLOEXEC | OPEN_TREE_CLONE)
   if (fd < 0) throw new SyscallError(`open_tree ${path}`, fd)
-  const result = syscall(
-    'mount_setattr',
-    fd,
-    '',
-    AT_EMPTY_PATH,
-    readOnlyNoDevAttr,
-    MOUNT_ATTR_SIZE_VER0,
-  )
+  const attr = attrOf(attributes | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV, MS_PRIVATE, usersFd)
+  const result = syscall('mount_setattr', fd, '', AT_EMPTY_PATH, attr, MOUNT_ATTR_SIZE_VER0)
   if (result >= 0) return fd
   closeSync(fd)
   throw new SyscallError('mount_setattr', result)
