@@ -166,6 +166,11 @@ export class SimRedis implements RedisRecords {
     })
   }
 
+  /** A real leader closes its link to a node that it has removed, and refuses a new one. */
+  hasRemoved(nodeId: number): boolean {
+    return this.#member?.lead === this.#nodeId && !this.#member.status().progress.has(nodeId)
+  }
+
   /** Sets the wall clock forward or back, as a time server may. */
   stepClock(byMs: number): void {
     this.#skewMs += byMs
@@ -299,7 +304,8 @@ export class SimRedis implements RedisRecords {
       const transmit = (message: Bytes | undefined) => {
         if (isBroken) return
         const isDown = owner?.replica === undefined || owner.process.isOver
-        if (isDown || net.isCut(from, to) || this.#isFaulty()) return sever()
+        const isRefused = remote?.hasRemoved(this.#nodeId)
+        if (isDown || isRefused || net.isCut(from, to) || this.#isFaulty()) return sever()
         inTransit.push(message)
         world.after(net.delayMs(from, to), () => owner.process.dispatch(deliver))
       }
