@@ -14,7 +14,7 @@ import {
   SIG_IGN,
 } from '../../linux/constants.ts'
 import { SyscallError } from '../../linux/errors.ts'
-import { lastFd, mustSyscall, reap, Script, sigsetBytes } from '../../linux/syscall.ts'
+import { lastFd, mustSyscall, reap, Script, sigsetBytes, syscall } from '../../linux/syscall.ts'
 import { pauseProgram } from '../host/pause-program.ts'
 
 export interface Spawned {
@@ -56,20 +56,27 @@ export function launchWithInit(program: Script, cloneFlags: number, rootFd: numb
 
 /** The init shares the instance's root and network isolation, because /proc/1 exposes both. */
 function startInit(cloneFlags: number, rootFd: number): number {
-  const fd = mustSyscall('memfd_create', 'init', MFD_CLOEXEC)
-  try {
-    writeSync(fd, pauseProgram(process.arch === 'arm64' ? 'arm64' : 'x64'))
-    const script = new Script()
-    const argv = BigUint64Array.of(BigInt(script.addressOf('fnd-init')), 0n)
-    return script
-      .must('setsid')
-      .must('setns', rootFd, 0)
-      .must('prctl', PR_SET_PDEATHSIG, constants.signals.SIGKILL, 0, 0, 0)
-      .must('rt_sigaction', constants.signals.SIGCHLD, ignore, 0, sigsetBytes)
-      .must('close_range', 0, lastFd, CLOSE_RANGE_CLOEXEC)
-      .must('execveat', fd, '', argv, new BigUint64Array(1), AT_EMPTY_PATH)
-      .launch(cloneFlags | CLONE_NEWPID).pid
-  } finally {
-    closeSync(fd)
-  }
+  using fds = new DisposableStack()
+  const script = new Script()
+    .must('setsid')
+    .must('setns', rootFd, 0)
+    .must('rt_sigaction', constants.signals.SIGCHLD, ignore, 0, sigsetBytes)
+  addPause(script, fds, 'must')
+  return script.launch(cloneFlags | CLONE_NEWPID).pid
+}
+
+/**
+ * Ends a script with a program that sleeps until it is killed. With `maybe`, the child just exits
+ * on a host that refuses the program.
+ */
+export function addPause(script: Script, fds: DisposableStack, need: 'must' | 'maybe'): void {
+  const fd = (need === 'must' ? mustSyscall : syscall)('memfd_create', 'init', MFD_CLOEXEC)
+  if (fd < 0) return
+  fds.adopt(fd, closeSync)
+  writeSync(fd, pauseProgram(process.arch === 'arm64' ? 'arm64' : 'x64'))
+  const argv = BigUint64Array.of(BigInt(script.addressOf('fnd-init')), 0n)
+  script
+    .must('prctl', PR_SET_PDEATHSIG, constants.signals.SIGKILL, 0, 0, 0)
+    .must('close_range', 0, lastFd, CLOSE_RANGE_CLOEXEC)
+  script[need]('execveat', fd, '', argv, new BigUint64Array(1), AT_EMPTY_PATH)
 }

@@ -46,7 +46,7 @@ import { SyscallError } from '../../linux/errors.ts'
 import { lastFd, reap, Script, sigsetBytes, syscall } from '../../linux/syscall.ts'
 import { processesHardMax } from '../host/host.ts'
 import { etcStamp } from './etc.ts'
-import { launchWithInit, type Spawned } from './init.ts'
+import { addPause, launchWithInit, type Spawned } from './init.ts'
 import {
   probeRefusal,
   type Refusal,
@@ -298,11 +298,14 @@ class NamespaceSandbox implements Sandbox {
     addIdentity(script, uid)
     // If fnd runs in a chroot, entering a namespace leads to another root than the new one.
     script.must('chdir', this.binDir)
+    // In a user namespace, some kernels refuse access to a child that has exited.
+    addPause(script, fds, 'maybe')
     const { pid } = script.launch(CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS)
     try {
-      // Opening this needs the same permission as /proc/PID/root, and works after the exit.
+      // Opening this needs the same permission as /proc/PID/root.
       closeSync(openNamespace(pid, 'user'))
     } finally {
+      process.kill(pid, 'SIGKILL')
       reap(pid, true)
     }
   }
