@@ -62,10 +62,13 @@ export class Freezer {
   async pause(): Promise<void> {
     // A late resume would let the container write during a snapshot.
     if (this.#resuming !== undefined) throw this.#noResponse()
-    const pausing = this.lock.run(() => this.#change(handle => handle.pause()))
+    const pausing = this.lock.run(async () => {
+      await this.#change(handle => handle.pause())
+      // The flag is set under the lock, because a start that is waiting for the lock reads it next.
+      this.isPaused = true
+    })
     try {
       if (!(await resolvesWithin(systemClock, pausing, this.#deadlineMs))) throw this.#noResponse()
-      this.isPaused = true
     } catch (cause) {
       if (!isUnavailable(cause)) throw cause
       if (this.#isDisposable) void this.#target.remove()
