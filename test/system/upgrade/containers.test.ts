@@ -11,8 +11,11 @@ import { binaryOf, releaseOf } from './releases.ts'
 
 const waitMs = 90_000
 const echoFiles = {
+  // Zombies are no clients. busybox's nc never reaps its first child if that exits at once, as it
+  // does after fnd's readiness probe.
   '/db': `#!/bin/sh
-trap 'while pidof cat > /dev/null; do sleep 0.1; done; echo all clients have left; exit' TERM
+has_clients() { grep -qs '(cat) [^Z]' /proc/[0-9]*/stat; }
+trap 'while has_clients; do sleep 0.1; done; echo all clients have left; exit' TERM
 nc -ll -p 7 -e /bin/cat &
 wait`,
   '/client': '#!/bin/sh\nexec httpd -f -p 80',
