@@ -23,7 +23,7 @@ import { SimRedis } from './redis.ts'
 import { Violation, type World } from './world.ts'
 
 /** Thrown to crash a process in the middle of a call. */
-class Crash extends Error {
+export class Crash extends Error {
   override readonly name = 'Crash'
 }
 

@@ -5,7 +5,7 @@
 import type { Message, NodeId } from '../../src/raft/core/types.ts'
 import type { MachineImage } from './machine.ts'
 import type { SimNet } from './net.ts'
-import type { SimNode } from './node.ts'
+import { Crash, type SimNode } from './node.ts'
 import type { Prng } from './prng.ts'
 import type { QueueImage } from './queue-medium.ts'
 import type { RedisImage } from './redis-medium.ts'
@@ -62,10 +62,15 @@ export class SnapshotCarrier {
         finish,
       })
     }
-    // The other machines are copied after the state, as in the real code.
-    if (sender.redis !== undefined) sender.redis.copy(redis => begin(undefined, redis))
-    else if (sender.queue === undefined) begin()
-    else sender.queue.copy(begin)
+    try {
+      // The other machines are copied after the state, as in the real code.
+      if (sender.redis !== undefined) sender.redis.copy(redis => begin(undefined, redis))
+      else if (sender.queue === undefined) begin()
+      else sender.queue.copy(begin)
+    } catch (error) {
+      // The driver would report a simulated crash in the copy's flush as a bug.
+      if (!(error instanceof Crash)) throw error
+    }
   }
 
   #next(transfer: Transfer): void {
