@@ -1,6 +1,7 @@
 /** A deploy's advice fits its command, and works when it is followed. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { Fnd } from '../e2e/fnd.ts'
+import { until } from '../until.ts'
 import { respondsWith, Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
@@ -108,6 +109,34 @@ test('a project is told when it restarts its database, or leaves it behind', asy
   expect(await work.ok('diff --prune')).toEndWith(
     'keep both in the project, and copy it with a dump\n',
   )
+})
+
+test.each([
+  ['plain', undefined, false],
+  ['secret', 'secrets set secret KEY', true],
+  ['redis', 'redis enable redis', true],
+  ['restart', 'restart restart/db', true],
+])('the rollback of a failed deploy announces only a real restart: %s', async (app, line, does) => {
+  const stored = database.replace('tcp', 'volumes: [data], tcp')
+  using work = new Workspace(fnd, {
+    'db/db.js': `console.log('db has started')
+      require('net').createServer(one => one.destroy()).listen(5432)`,
+    ...yaml(app, `services: {${stored}}`),
+  })
+  await work.ok('deploy')
+  work.write({ 'db/db.js': `console.log('db is broken'); process.exit(1)` })
+  await work.fails('deploy')
+  // Each of these changes tries the broken version again, and so has yet to take effect.
+  if (line !== undefined) await work.fails(line, { stdin: 'value' })
+  const readLogs = () => work.ok(`logs ${app}/db`)
+  const isBack = async () => /db has started(?!.*db is broken)/s.test(await readLogs())
+  await until(isBack, 'the former version runs again')
+  const countStarts = async () => (await readLogs()).split('db has started').length
+  const before = await countStarts()
+  const { code, stderr } = await work.run(`rollback ${app}`)
+  expect(code, stderr).toBe(0)
+  expect(stderr.includes(`this restarts the database ${app}/db`), stderr).toBe(does)
+  expect((await countStarts()) - before).toBe(does ? 1 : 0)
 })
 
 test('an image is not blamed for packages beside it, and a project gets its field', async () => {

@@ -65,12 +65,13 @@ export function rulesWith(
   reviewFiles?: FileReview,
   survey?: NetworkSurvey,
 ): Rules {
+  const restartsOf: Rules['restartsOf'] = all => all.flatMap(one => databaseRestarts(one, facts))
   return {
     complete: (command, all) => withVolumeLayouts(command, all, facts),
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
     checkPorts: (all, author) => checkPortClaims(all, ports, author),
-    restartsOf: all => all.flatMap(databaseRestarts),
-    preview: all => [...all.flatMap(replacedVolumes), ...all.flatMap(databaseRestarts)],
+    restartsOf,
+    preview: all => [...all.flatMap(replacedVolumes), ...restartsOf(all)],
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
       const notices: Notice[] = []

@@ -9,7 +9,8 @@ import type { EnvironmentDeps } from '../objects/environment.ts'
 
 /** What rules may look up besides the transition. */
 export interface Facts extends Pick<EnvironmentDeps, 'bundles'> {
-  readonly state: Pick<Reads, 'apps' | 'hasDeletedFn' | 'nodes' | 'triggers' | 'volumes'>
+  readonly state: Pick<Reads, 'apps' | 'hasDeletedFn' | 'nodes' | 'triggers' | 'volumes'> &
+    Pick<Reads, 'previousSecrets' | 'redisApp' | 'restarts'>
   readonly secrets: Pick<SecretBox, 'open'>
   /** In the sandbox, what a service writes is in memory. */
   readonly isSandboxed: () => boolean

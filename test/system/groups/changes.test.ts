@@ -26,7 +26,7 @@ test('every kind of change takes one member at a time, and stops at one that fai
     expect(message).toContain('shop/db1 was left as it is, because db2')
     await user.untilState('up', 'db2')
   }
-  await user.ok('rollback shop')
+  expect(await user.says('rollback shop')).not.toContain('this restarts')
   expect(user.takeEvents().join()).not.toContain('db1')
 }, 400_000)
 
