@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { Freezer } from '../../../src/exec/docker/freezer.ts'
 
-test('a start that has waited for the lock behind a pause sees the container as paused', async () => {
+test('a start that is queued behind a pause sees the container as paused', async () => {
   const response = Promise.withResolvers<void>()
   const target = {
     cgroup: { isThawed: true, set: () => true },
