@@ -33,6 +33,7 @@ const rounds = Number(values.rounds)
 const pauseMs = Number(values.pause)
 const withoutSparesMax = 1.5
 const withSparesMax = 0.4
+const isLowerBetter = true
 
 interface Side {
   readonly fnd: BenchFnd
@@ -181,4 +182,8 @@ printFigures([
     unit: '',
     targetMax: withSparesMax,
   },
+  // The release check compares these times. Each build embeds its own runtime, so the ratios of two
+  // builds have different baselines.
+  { name: 'time without spares', value: median(direct.firstByteMs), unit: 'ms', isLowerBetter },
+  { name: 'time with spares', value: median(spared.firstByteMs), unit: 'ms', isLowerBetter },
 ])

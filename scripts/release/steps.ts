@@ -57,7 +57,7 @@ export const steps: readonly Step[] = [
     { name: 'mutations', command: 'scripts/mutations.ts' },
   ].map(step => ({ ...step, isBackground: true })),
   { name: 'bench/hot', command: 'bench/hot.ts --seconds 1.5 --connections 64', headlines: /calls/ },
-  { name: 'bench/cold', command: 'bench/cold.ts', headlines: /^with spares/ },
+  { name: 'bench/cold', command: 'bench/cold.ts', headlines: /^time / },
   { name: 'bench/start', command: 'bench/start.ts', headlines: /node -e 0/ },
   { name: 'bench/https', command: 'bench/https.ts --parts hello', headlines: /HTTP/ },
   { name: 'bench/redis', command: 'bench/redis.ts --parts set,get', headlines: /ET\/s/ },
