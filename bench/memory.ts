@@ -9,7 +9,9 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { initFile } from '../src/exec/process/init.ts'
 import { freePort } from '../test/launcher.ts'
+import { commandOf } from '../test/processes.ts'
 import { type Figure, printFigures, requestText, timedRequest } from './figures.ts'
 import { BenchFnd, binary, helloSource, median, memoryKb, table } from './fnd.ts'
 import { runLoad } from './load.ts'
@@ -127,7 +129,7 @@ http {
 async function idle(fnd: BenchFnd) {
   await Bun.sleep(quietMs)
   const freshMb = mb(fnd.pid, 'Rss')
-  const spares = childrenOf(fnd.pid)
+  const spares = childrenOf(fnd.pid).filter(pid => commandOf(pid)[0] !== initFile.name)
   const spareRssMb = median(spares.map(pid => mb(pid, 'Rss')))
   const sparePssMb = median(spares.map(pid => mb(pid, 'Pss')))
   const first = await fnd.deploy('stored-0', helloSource)

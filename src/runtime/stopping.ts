@@ -11,7 +11,7 @@ export function waitUntil(work: unknown): void {
 
 /** `stopServing` lets a function with a handler of its own exit when nothing is left to do. */
 export function handleSigterm(stopServing: () => void): void {
-  // Pid 1 of a namespace ignores a signal it has no handler for.
+  // Without a handler, the `exit` listeners would not run, and buffered output would be lost.
   process.on('SIGTERM', () => {
     if (process.listenerCount('SIGTERM') === 1) process.exit(0)
     stopServing()

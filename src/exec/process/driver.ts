@@ -464,7 +464,6 @@ export class ProcessDriver implements Driver {
       owner: spec,
       concurrency: spec.concurrency,
       hasStdin: false,
-      needsInit: true,
       mayListen: spec.network === 'host',
     }
   }

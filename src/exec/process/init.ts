@@ -1,12 +1,16 @@
 /**
- * Pid 1 for the namespace of a program, which cannot be relied on to reap orphans. The init only
- * sleeps, with SIGCHLD ignored: the kernel then reaps for it. It stays root, out of the program's
- * reach, and the program stays fnd's own child, so that fnd gets its exit status.
+ * Pid 1 for the namespace of an instance. A program cannot be relied on to reap orphans, and a
+ * JavaScript runtime cannot tell them from the children that it waits for.
+ *
+ * The init only sleeps, with SIGCHLD ignored: the kernel then reaps for it. It stays root, out of
+ * the program's reach, and the program stays fnd's own child, so that fnd gets its exit status.
  */
 import { closeSync, openSync, writeSync } from 'node:fs'
 import { constants } from 'node:os'
 import {
   AT_EMPTY_PATH,
+  AT_FDCWD,
+  CLONE_NEWNET,
   CLONE_NEWPID,
   CLOSE_RANGE_CLOEXEC,
   MFD_CLOEXEC,
@@ -23,28 +27,37 @@ export interface Spawned {
   readonly initPid?: number
 }
 
+/** The file system of the init. `binDir` is the directory with `initFile`, as seen from inside. */
+interface InitRoot {
+  readonly fd: number
+  readonly binDir: string
+}
+
+/** The init as a file, for hosts that forbid executables in memory, as with `vm.memfd_noexec`. */
+export const initFile = {
+  name: 'fnd-init',
+  bytes: pauseProgram(process.arch === 'arm64' ? 'arm64' : 'x64'),
+} as const
+
 const ignore = BigUint64Array.of(BigInt(SIG_IGN), 0n, 0n, 0n)
+const { EPERM, EACCES, ENOSYS, ENOEXEC } = constants.errno
 
 /**
- * Runs `program` as the second process of a new pid namespace. Where the host refuses an init, as
- * with `vm.memfd_noexec`, the program is pid 1 itself. Throws `SyscallError`.
+ * Runs `program` as the second process of a new pid namespace. Where the host refuses an init, the
+ * program is pid 1 itself, and inherits the orphans. Throws `SyscallError`.
  */
-export function launchWithInit(program: Script, cloneFlags: number, rootFd: number): Spawned {
+export function launchWithInit(program: Script, cloneFlags: number, root: InitRoot): Spawned {
   using fds = new DisposableStack()
   const namespaceOf = (pid: number | 'self') =>
     fds.adopt(openSync(`/proc/${pid}/ns/pid`, 'r'), closeSync)
   const ownFd = namespaceOf('self')
-  let initPid: number
-  try {
+  const initPid = unlessRefused(() => {
     // A no-op that proves that fnd can return to its own namespace.
     mustSyscall('setns', ownFd, CLONE_NEWPID)
-    initPid = startInit(cloneFlags, rootFd)
-  } catch (cause) {
-    if (!(cause instanceof SyscallError)) throw cause
-    const { EPERM, EACCES } = constants.errno
-    if (cause.errno !== EPERM && cause.errno !== EACCES) throw cause
-    return program.launch(cloneFlags | CLONE_NEWPID)
-  }
+    const start = (from: 'memory' | 'file') => startInit(cloneFlags, root, from)
+    return unlessRefused(() => start('memory')) ?? start('file')
+  })
+  if (initPid === undefined) return program.launch(cloneFlags | CLONE_NEWPID)
   try {
     return { pid: program.launch(cloneFlags, { fd: namespaceOf(initPid), ownFd }).pid, initPid }
   } catch (cause) {
@@ -54,15 +67,29 @@ export function launchWithInit(program: Script, cloneFlags: number, rootFd: numb
   }
 }
 
-/** The init shares the instance's root and network isolation, because /proc/1 exposes both. */
-function startInit(cloneFlags: number, rootFd: number): number {
+function unlessRefused(start: () => number): number | undefined {
+  try {
+    return start()
+  } catch (cause) {
+    if (!(cause instanceof SyscallError)) throw cause
+    if (![EPERM, EACCES, ENOSYS, ENOEXEC].includes(cause.errno)) throw cause
+    return undefined
+  }
+}
+
+/**
+ * The init shares the instance's root and network isolation, because /proc/1 exposes both. Further
+ * namespaces would only slow the start.
+ */
+function startInit(cloneFlags: number, root: InitRoot, from: 'memory' | 'file'): number {
   using fds = new DisposableStack()
   const script = new Script()
     .must('setsid')
-    .must('setns', rootFd, 0)
+    .must('setns', root.fd, 0)
     .must('rt_sigaction', constants.signals.SIGCHLD, ignore, 0, sigsetBytes)
-  addPause(script, fds, 'must')
-  return script.launch(cloneFlags | CLONE_NEWPID).pid
+  if (from === 'memory') addPause(script, fds, 'must')
+  else addExec(script, 'must', AT_FDCWD, `${root.binDir}/${initFile.name}`)
+  return script.launch((cloneFlags & CLONE_NEWNET) | CLONE_NEWPID).pid
 }
 
 /**
@@ -73,10 +100,14 @@ export function addPause(script: Script, fds: DisposableStack, need: 'must' | 'm
   const fd = (need === 'must' ? mustSyscall : syscall)('memfd_create', 'init', MFD_CLOEXEC)
   if (fd < 0) return
   fds.adopt(fd, closeSync)
-  writeSync(fd, pauseProgram(process.arch === 'arm64' ? 'arm64' : 'x64'))
-  const argv = BigUint64Array.of(BigInt(script.addressOf('fnd-init')), 0n)
+  writeSync(fd, initFile.bytes)
+  addExec(script, need, fd, '')
+}
+
+function addExec(script: Script, need: 'must' | 'maybe', fd: number, path: string): void {
+  const argv = BigUint64Array.of(BigInt(script.addressOf(initFile.name)), 0n)
   script
     .must('prctl', PR_SET_PDEATHSIG, constants.signals.SIGKILL, 0, 0, 0)
     .must('close_range', 0, lastFd, CLOSE_RANGE_CLOEXEC)
-  script[need]('execveat', fd, '', argv, new BigUint64Array(1), AT_EMPTY_PATH)
+  script[need]('execveat', fd, path, argv, new BigUint64Array(1), AT_EMPTY_PATH)
 }

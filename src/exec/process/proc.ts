@@ -182,7 +182,7 @@ export function seesLinkedFile(pid: number, path: string): boolean {
   return (ignoreCodes(['ENOENT', 'ESRCH', 'EACCES', 'EPERM'], stat)?.nlink ?? 0) > 0
 }
 
-/** Whether a handler for SIGTERM is installed: pid 1 of a namespace ignores the signal without. */
+/** Whether a handler for SIGTERM is installed. Without one, a grace period has no use. */
 export function catchesTermination(pid: number): boolean {
   const caught = /^SigCgt:\s*([0-9a-f]+)/m.exec(readProc(`/proc/${pid}/status`) ?? '')?.[1]
   const termination = BigInt(constants.signals.SIGTERM)

@@ -37,8 +37,6 @@ export interface ProcessSpec
   readonly hasStdin: boolean
   /** Whether the process may listen on ports, which are then remapped to avoid collisions. */
   readonly mayListen?: boolean
-  /** Whether the process needs an init to reap its orphans. */
-  readonly needsInit?: boolean
   /** Whether the first process may be only a shell, so that the others need SIGTERM too. */
   readonly isShell?: boolean
   /** Whether descriptor 3 of the process is a pipe that ends only when fnd exits. */

@@ -3,6 +3,7 @@ import { chmodSync, constants, copyFileSync, mkdirSync, statSync, writeFileSync 
 import { join } from 'node:path'
 import { runtimeSource } from '../../runtime/source.ts'
 import { runtimeScript } from './environment.ts'
+import { initFile } from './init.ts'
 import { phpSettings } from './languages/php.ts'
 import { rubySource } from './languages/unbuffered.ts'
 import type { SandboxOptions } from './namespaces/root.ts'
@@ -12,6 +13,7 @@ export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {
   const binDir = makeDir(join(runDir, 'bin'), 0o755)
   // Every instance sees this directory already, which saves a mount.
   writeFile(join(binDir, 'php-env.ini'), phpSettings, 0o644)
+  writeFile(join(binDir, initFile.name), initFile.bytes, 0o500)
   return {
     mountPoint: makeDir(join(runDir, 'root'), 0o755),
     fndPath: executableForAll(runDir),
@@ -42,8 +44,8 @@ function makeDir(path: string, mode: number): string {
   return path
 }
 
-function writeFile(path: string, text: string, mode: number): string {
-  writeFileSync(path, text)
+function writeFile(path: string, data: string | Uint8Array, mode: number): string {
+  writeFileSync(path, data)
   chmodSync(path, mode)
   return path
 }

@@ -3,8 +3,8 @@
  * the child before exec (`Script`), so no untrusted instruction runs without them.
  *
  * Level `namespaces`: own root (read-only system directories, its bundle at /fn, a private /tmp),
- * own pid, ipc, uts and mount namespaces, own uid, no capabilities. The first process is pid 1 of
- * its namespace, and the kernel kills the namespace with it: nothing can be left behind.
+ * own pid, ipc, uts and mount namespaces, own uid, no capabilities. Pid 1 of the namespace is an
+ * init (`init.ts`), and the kernel kills the namespace with it: nothing can be left behind.
  * Level `process`: limits only.
  *
  * `openSandbox` finds out which level the host allows.
@@ -108,7 +108,6 @@ export interface ChildSpec {
   /** Used by level `namespaces` only. */
   readonly uid: number
   readonly sharedUid?: number | undefined
-  readonly needsInit?: boolean
   readonly network: 'host' | 'none'
   /** The host directory to mount at /fn. */
   readonly fnDir: string | undefined
@@ -236,8 +235,8 @@ class NamespaceSandbox implements Sandbox {
     const net = child.network === 'none' ? CLONE_NEWNET : 0
     const flags = CLONE_NEWIPC | CLONE_NEWUTS | net
     addExec(script, child)
-    if (child.needsInit !== true) return script.launch(flags | CLONE_NEWPID)
-    return launchWithInit(script, flags, this.#templateFd('function'))
+    const root = { fd: this.#templateFd('function'), binDir: this.binDir }
+    return launchWithInit(script, flags, root)
   }
 
   attach(pid: number, fnDir: string, hostsFile: string | undefined): void {

@@ -224,7 +224,6 @@ export class Services {
         pidsMax: pidsMax * servicePidsFactor,
         ...fileUseOfService(spec),
         hasStdin: false,
-        needsInit: true,
         isShell: true,
         oomScore: policyOf(spec, spec.purpose).oomScore,
         mayListen: spec.network === 'host',

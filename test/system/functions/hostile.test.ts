@@ -48,7 +48,7 @@ describe('a hostile function in the namespace sandbox', () => {
       'ids',
     )
     expect(uid).toBeGreaterThanOrEqual(0x6000_0000)
-    expect([gid, groups, pid]).toEqual([uid, [], 1])
+    expect([gid, groups, pid]).toEqual([uid, [], 2])
     expect((await attempt<number[]>(other, 'ids'))[0]).not.toBe(uid)
     const status = await attempt(instance, 'read', '/proc/self/status')
     for (const line of ['CapEff', 'CapPrm', 'CapBnd', 'CapAmb', 'CapInh']) {
@@ -62,7 +62,7 @@ describe('a hostile function in the namespace sandbox', () => {
 
   test('sees and signals only its own processes', async () => {
     const instance = await start()
-    expect(await attempt<unknown>(instance, 'processes')).toEqual([1])
+    expect(await attempt<unknown>(instance, 'processes')).toEqual([1, 2])
     for (const pid of [process.pid, neighbour.pid]) {
       expect(await attempt(instance, 'kill', pid)).toEqual({ worked: false, value: 'ESRCH' })
     }

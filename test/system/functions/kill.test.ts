@@ -35,8 +35,8 @@ describe('kill -9', () => {
     const running = fetch(plain.url, sleepFor(20_000)).catch(() => undefined)
     await until(async () => (await fnd.describe(plain.id)).busy === 1, 'a call runs')
     const processes = descendants(fnd.pid)
-    // Four instances and their children, and the spares.
-    expect(processes.length).toBeGreaterThanOrEqual(7)
+    // Four instances with their inits and children, and the spares.
+    expect(processes.length).toBeGreaterThanOrEqual(10)
     fnd.process.kill('SIGKILL')
     await fnd.process.exited
     await until(() => !processes.some(isAlive), 'all function processes have exited')

@@ -35,8 +35,8 @@ const setup = shareSetup(async resources => {
   await target.stopVictim()
   before = await until(async () => {
     const seen = await target.resources()
-    return seen.pool.instances === 1 && seen.processes === 1 && seen.containers === 0 && seen
-  }, 'only the instance of the other app is left')
+    return seen.pool.instances === 1 && seen.processes === 2 && seen.containers === 0 && seen
+  }, 'only the instance of the other app and its init are left')
 })
 
 async function expectNothingLeft(): Promise<void> {
