@@ -14,6 +14,7 @@ import { type DockerConfig, readDocker } from './docker.ts'
 import { type CorsConfig, type ProxyConfig, readCors, readProxies } from './http.ts'
 import { ignoredVariables, type LegacyConfig, readLegacy, withIronVariables } from './legacy.ts'
 import { type LogsConfig, readLogs } from './logs.ts'
+import { type ProcessLimitsConfig, readProcessLimits } from './process-limits.ts'
 import { type QueueConfig, readQueue } from './queue.ts'
 import { defaultBytes, type Env, Reader, timerMsMax } from './reader.ts'
 import { type RedisConfig, readRedis } from './redis.ts'
@@ -100,8 +101,10 @@ export interface ExecConfig {
   /** Running, sandboxed runtimes that wait for a bundle. 0 turns them off. */
   readonly spareRuntimes: number
   readonly tmpBytesMax: number
+  /** These two are the limits of a container. */
   readonly pidsMax: number
   readonly openFilesMax: number
+  readonly processLimits: ProcessLimitsConfig
   /** Refuse to run functions with less than `namespaces` isolation. */
   readonly isIsolationRequired: boolean
 }
@@ -313,9 +316,11 @@ function readExec(read: Reader): ExecConfig {
     spareRuntimes: read.count('FND_SPARE_WORKERS', { max: 64 }),
     // The kernel takes 0 for no limit, and rounds up to a page.
     tmpBytesMax: read.size('FND_MAX_TMP_BYTES', { min: 4096 }),
-    // A runtime itself needs six threads on two cores, and eight open files.
-    pidsMax: read.count('FND_MAX_PIDS', { min: 1 }),
-    openFilesMax: read.count('FND_MAX_OPEN_FILES', { min: 16 }),
+    // Containers keep Fn's defaults. Other values would restart every service at an upgrade.
+    pidsMax: read.count('FND_MAX_PIDS', { min: 1, fallback: 50 }),
+    // A runtime itself needs eight open files.
+    openFilesMax: read.count('FND_MAX_OPEN_FILES', { min: 16, fallback: 350 }),
+    processLimits: readProcessLimits(read),
     isIsolationRequired: read.flag('FND_REQUIRE_ISOLATION'),
   }
 }

@@ -1,4 +1,4 @@
-/** The operator's limits for the containers of services. */
+/** The operator's limits for services. Outside containers, only those on processes apply. */
 import type { Reader } from './reader.ts'
 
 export interface ServiceLimitsConfig {

@@ -457,15 +457,18 @@ const functions = {
   },
   FND_MAX_PIDS: {
     aliases: ['FN_MAX_PIDS'],
-    default: '50',
-    help: 'processes and threads of one instance; the JavaScript runtime itself uses 6 on 2 cores. A web service gets ten times as many, or [more in a container](../topics/containers.md#processes-and-ulimits)',
-    exceeded: 'the function gets `EAGAIN`',
+    default: '1024',
+    defaultText: "or 50 in a function's container",
+    help: 'processes and threads of one instance of a function; the JavaScript runtime itself uses 6 on 2 cores. If you set it, no `pids_limit` of a function can exceed it, and a web service gets ten times as many instead of 4,096. See [Limits](../topics/isolation.md#processes-and-threads)',
+    exceeded: 'the function gets `EAGAIN` or crashes; outside a container, its log names the limit',
   },
   FND_MAX_OPEN_FILES: {
     aliases: ['FN_MAX_OPEN_FILES'],
-    default: '350',
+    default: '1024',
+    defaultText: 'or 350 in a container',
     help: "open files of one instance. With a concurrency above 100, an instance gets at least 3.5 files for each concurrent call, including the [extra requests](../topics/services.md#streams-and-long-requests) of a web service. A service that [holds state](../topics/databases.md) gets at least 65,536. No instance gets more than fnd's own hard limit",
-    exceeded: 'the function gets `EMFILE`; if calls hang for this reason, its log says so',
+    exceeded:
+      'the function gets `EMFILE`; if it prints that error or calls hang, its log names the limit',
   },
   FND_REQUIRE_ISOLATION: {
     default: 'off',
@@ -576,7 +579,7 @@ const docker = {
   },
   FND_MAX_SERVICE_PIDS: {
     default: '16384',
-    help: "the highest `pids_limit` of a service's container. If you set only `FND_MAX_PIDS`, it is ten times that",
+    help: 'the highest `pids_limit`, also outside containers. If you set only `FND_MAX_PIDS`, it is ten times that',
   },
   FND_MAX_SERVICE_OPEN_FILES: {
     default: '1048576',

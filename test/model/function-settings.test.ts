@@ -269,7 +269,7 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'working-dir': [],
   'stop-signal': [],
   'container-hostname': [],
-  'pids-limit': [],
+  'pids-limit': ['function', 'directory', 'service'],
   ulimits: [],
   tty: [],
   'stdin-open': [],

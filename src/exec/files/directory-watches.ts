@@ -1,4 +1,4 @@
-/** Reports the first change in a set of directories, with inotify(7). */
+/** Reports the first change in a set of directories or of single files, with inotify(7). */
 import { closeSync, readSync } from 'node:fs'
 import { setImmediate } from 'node:timers/promises'
 import { ignoreCodes } from '../../base/errors.ts'
@@ -23,7 +23,7 @@ import { syscall } from '../../linux/syscall.ts'
 const changes =
   IN_MODIFY | IN_ATTRIB | IN_MOVE | IN_CREATE | IN_DELETE | IN_DELETE_SELF | IN_MOVE_SELF
 /** The flags are added, because `|` would treat the highest bit as a sign. */
-const options = IN_ONLYDIR + IN_DONT_FOLLOW + IN_ONESHOT
+const fileMask = changes + IN_DONT_FOLLOW + IN_ONESHOT
 const eventBytes = 16
 const overflowId = -1
 const watchesPerTurn = 200
@@ -38,9 +38,14 @@ export class DirectoryWatches implements Disposable {
   readonly #ids = new Map<Watcher, number[]>()
   /** A quarter of the kernel's limit. The rest is left to the other programs of the same user. */
   readonly #watchesMax = Number(readOrEmpty('/proc/sys/fs/inotify/max_user_watches')) / 4
+  readonly #mask: number
   #fd = -1
   #cancelWait: (() => void) | undefined
   #isClosed = false
+
+  constructor(watched: 'directories' | 'files' = 'directories') {
+    this.#mask = watched === 'files' ? fileMask : fileMask + IN_ONLYDIR
+  }
 
   /** Watches `paths`. Check `has` afterwards: the kernel may refuse, or a directory may be gone. */
   async add(watcher: Watcher, paths: readonly Uint8Array[]): Promise<void> {
@@ -50,7 +55,7 @@ export class DirectoryWatches implements Disposable {
     this.#ids.set(watcher, ids)
     for (const path of paths) {
       const text = Buffer.concat([path], path.length + 1)
-      const id = syscall('inotify_add_watch', this.#fd, text, changes + options)
+      const id = syscall('inotify_add_watch', this.#fd, text, this.#mask)
       if (id < 0 || this.#watchers.has(id)) return this.remove(watcher)
       this.#watchers.set(id, watcher)
       ids.push(id)

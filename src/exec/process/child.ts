@@ -6,7 +6,7 @@
 import { closeSync } from 'node:fs'
 import { constants } from 'node:os'
 import { assert } from '../../base/errors.ts'
-import { reportFault } from '../../base/faults.ts'
+import { contain, reportFault } from '../../base/faults.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { whenExited } from '../../linux/readable.ts'
 import { reap, type WaitStatus } from '../../linux/syscall.ts'
@@ -24,6 +24,7 @@ export interface ChildExit {
 
 const retryMs = 10
 const tailBytesMax = 2048
+const loggingUnit = { operation: 'logging output' }
 
 interface Waiter {
   readonly resolve: (status: WaitStatus) => void
@@ -66,7 +67,11 @@ export class Child {
   readonly exited: Promise<ChildExit>
   /** Settles when the child's output is delivered or abandoned. */
   readonly drained: Promise<void>
+  /** Sees each chunk of stderr after the receiver. */
+  onStderr: ((chunk: Uint8Array) => void) | undefined
   #receiver: OutputReceiver | undefined
+  /** The notes that came before the receiver. */
+  readonly #earlyNotes: string[] = []
   #tail = Buffer.alloc(0)
   #hasExited = false
   readonly #readers: { cancel(): Promise<void> }[] = []
@@ -99,6 +104,14 @@ export class Child {
 
   deliverTo(receiver: OutputReceiver): void {
     this.#receiver = receiver
+    for (const text of this.#earlyNotes.splice(0)) this.note(text)
+  }
+
+  /** Adds a line of fnd's own to the child's stderr. */
+  note(text: string): void {
+    if (this.#receiver === undefined) return void this.#earlyNotes.push(text)
+    const isInLine = this.#tail.length > 0 && this.#tail.at(-1) !== 0x0a
+    void this.#deliver('stderr', Buffer.from(`${isInLine ? '\n' : ''}fnd: ${text}\n`))
   }
 
   /** Safe from pid reuse: the pid is reserved until fnd reaps the child. */
@@ -120,19 +133,23 @@ export class Child {
       if (done) break
       const chunk = withoutJavaNotice(value)
       if (chunk.length === 0) continue
-      if (name === 'stderr') {
-        this.#tail = Buffer.concat([this.#tail, chunk]).subarray(-tailBytesMax)
-      }
-      try {
-        await this.#receiver?.(name, chunk)
-      } catch (cause) {
-        // Reading goes on, or the process would block on its next write.
-        reportFault(cause, { operation: 'logging output' })
-      }
+      const delivered = this.#deliver(name, chunk)
+      if (name === 'stderr') contain(loggingUnit, () => this.onStderr?.(chunk))
+      await delivered
     }
     closeSync(fd)
     // Without a pidfd, this usually notices the exit before the next poll does.
     this.#reaper.check(this.pid)
+  }
+
+  async #deliver(name: 'stdout' | 'stderr', chunk: Uint8Array): Promise<void> {
+    if (name === 'stderr') this.#tail = Buffer.concat([this.#tail, chunk]).subarray(-tailBytesMax)
+    try {
+      await this.#receiver?.(name, chunk)
+    } catch (cause) {
+      // Reading goes on, or the process would block on its next write.
+      reportFault(cause, loggingUnit)
+    }
   }
 }
 

@@ -39,11 +39,13 @@ import { phpEnv } from './languages/php.ts'
 import { unbufferedEnv } from './languages/unbuffered.ts'
 import { watchMemory } from './memory-watch.ts'
 import { type HostOptions, type OpenedHost, openHost } from './open-host.ts'
+import { pidsLimitOn } from './pids-limit.ts'
 import { mainThread } from './proc.ts'
-import { openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
+import { fitsSpare, openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
 import { waitUntilReady } from './ready.ts'
 import { readIfRunning, SandboxedProcess } from './sandboxed-process.ts'
 import { Spares } from './spare.ts'
+import { checkEnv, startFailure } from './start-errors.ts'
 
 /** What the driver needs to know of a bundle. */
 export interface RunnableBundle<
@@ -230,7 +232,6 @@ export class ProcessDriver implements Driver {
         runDir: this.#runDir,
         sandbox: this.#host.sandbox,
         hostNode: this.hostNode,
-        pidsMax: this.#host.limits.pidsMax,
         requestHeadBytesMax: this.#options.requestHeadBytesMax,
         records: this.records,
         onOverlayRefused: detail => onOverlayRefused?.(detail),
@@ -248,7 +249,8 @@ export class ProcessDriver implements Driver {
   }
 
   isolation(spec?: FnSpec): Isolation {
-    const { sandbox, cgroups, limits } = this.#host
+    const { sandbox, cgroups, limits, pids } = this.#host
+    const pidsMax = pidsLimitOn(pids, spec).max
     return isolationOf({
       level: sandbox.level,
       hasMemoryGroup: cgroups?.hasMemory === true,
@@ -256,7 +258,7 @@ export class ProcessDriver implements Driver {
       hasPidsGroup: cgroups?.hasPids === true,
       cpu: cgroups?.cpu ?? { refusal: this.#refusals.cgroups },
       milliCpus: spec?.milliCpus,
-      limits: { ...limits, openFilesMax: openFilesMaxOn(this.#host, spec) },
+      limits: { ...limits, pidsMax, openFilesMax: openFilesMaxOn(this.#host, spec) },
       refusals: this.#refusals,
       network: spec?.network ?? 'host',
     })
@@ -288,6 +290,7 @@ export class ProcessDriver implements Driver {
     this.records[Symbol.dispose]()
     await this.#services?.close()
     this.#watch?.[Symbol.dispose]()
+    this.#host.pidsWatches[Symbol.dispose]()
     this.#host.sandbox.close()
     await this.#host.cgroups?.remove()
     removeTree(this.#host.socketsDir)
@@ -340,12 +343,8 @@ export class ProcessDriver implements Driver {
     // The runtime reads its compiler options only at startup, so a spare cannot use a tsconfig.
     const { tsconfig } = bundle.manifest
     const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
-    const { network, concurrency } = spec
-    // A spare is already running, and cannot be given a higher limit of open files.
-    const needsMoreFiles =
-      openFilesMaxOn(this.#host, { concurrency }) > this.#host.limits.openFilesMax
     const canUseSpare =
-      network === 'host' && tsconfig === undefined && atStart === undefined && !needsMoreFiles
+      tsconfig === undefined && atStart === undefined && fitsSpare(this.#host, spec)
     const spare = canUseSpare ? this.#claimSpare(spec, bundle.dir) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
     const sandboxed =
@@ -425,8 +424,8 @@ export class ProcessDriver implements Driver {
     checkEnv(spec.env)
     if (this.#closing !== undefined) throw new FndError('shutting-down')
     const name = this.#newName()
-    const { cgroups, limits } = this.#host
-    const creating = cgroups?.create(name, spec.pidsMax ?? limits.pidsMax, spec.owner?.appId)
+    const { cgroups, pids } = this.#host
+    const creating = cgroups?.create(name, pidsLimitOn(pids, spec.owner).max, spec.owner?.appId)
     this.#pending.add(creating)
     let cgroup: Cgroup | undefined
     try {
@@ -484,20 +483,4 @@ export class ProcessDriver implements Driver {
   get #isNamespaced(): boolean {
     return this.#host.sandbox.level === 'namespaces'
   }
-}
-
-function checkEnv(env: Env): void {
-  const name = Object.entries(env).find(pair => pair.join('').includes('\0'))?.[0]
-  if (name === undefined) return
-  const detail = `a config value contains a NUL byte: ${JSON.stringify(name)}`
-  throw new FndError('init-failed', { detail })
-}
-
-/** Turns a system error into `init-failed`, keeping its message. */
-function startFailure(cause: unknown): unknown {
-  if (!isSystemError(cause)) return cause
-  // The program itself is in the bundle, so the missing file must be its interpreter.
-  const isInterpreter = /^execve .*: ENOENT$/.test(cause.message)
-  const why = isInterpreter ? ' (the server lacks the interpreter or loader that it names)' : ''
-  return new FndError('init-failed', { detail: cause.message + why, cause })
 }

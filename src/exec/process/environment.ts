@@ -24,7 +24,7 @@ export const runtimeEnv = {
   BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0',
   // Selects the JSX transform; a function's own variable is set too late for that.
   NODE_ENV: 'production',
-  // One thread per core of a large host would use up `FND_MAX_PIDS`.
+  // One thread per core of a large host would use up much of the limit on processes.
   UV_THREADPOOL_SIZE: '8',
 }
 

@@ -6,9 +6,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import type { ExecConfig } from '../../config/config.ts'
+import { pidsLimitMax } from '../../model/setting-sections/service.ts'
+import { DirectoryWatches } from '../files/directory-watches.ts'
 import { removeTree } from '../files/remove-tree.ts'
 import { unmountBelow } from '../files/unmount.ts'
-import { openFilesHardMax } from '../host/host.ts'
+import { openFilesHardMax, processesHardMax } from '../host/host.ts'
 import { openCgroups } from './cgroups/open.ts'
 import { Reaper } from './child.ts'
 import type { Refusal } from './namespaces/requirements.ts'
@@ -74,14 +76,19 @@ export async function openHost(options: HostOptions): Promise<OpenedHost> {
   }
   removeTree(socketsDir)
   mkdirSync(socketsDir, { recursive: true, mode: 0o700 })
-  const { pidsMax, tmpBytesMax } = options.config
-  const openFilesMax = Math.min(options.config.openFilesMax, openFilesHardMax())
+  const { processLimits, tmpBytesMax } = options.config
+  const openFilesMax = Math.min(processLimits.openFilesMax, openFilesHardMax())
+  // RLIMIT_NPROC counts the processes of a uid, which at level `process` is fnd's own.
+  const withoutCgroup = sandbox.level === 'namespaces' ? 'rlimit' : undefined
+  const enforcedBy = groups.cgroups?.hasPids === true ? 'cgroup' : withoutCgroup
   const host: ProcessHost = {
     sandbox,
     cgroups: groups.cgroups,
     uids,
     reaper: new Reaper(),
-    limits: { pidsMax, openFilesMax, tmpBytesMax },
+    limits: { openFilesMax, tmpBytesMax },
+    pids: { ...processLimits, hostMax: Math.min(processesHardMax(), pidsLimitMax + 1), enforcedBy },
+    pidsWatches: new DirectoryWatches('files'),
     openFilesHardMax: openFilesHardMax(),
     socketsDir,
   }

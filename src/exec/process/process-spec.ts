@@ -1,8 +1,10 @@
 /** What a sandboxed process is started with, and what its host offers. */
 import type { StartSpec } from '../driver.ts'
+import type { DirectoryWatches } from '../files/directory-watches.ts'
 import { type FileUse, openFilesMaxFor } from '../instances/open-files.ts'
 import type { Cgroups } from './cgroups/cgroup.ts'
 import type { Reaper } from './child.ts'
+import { type PidsFacts, pidsLimitOn } from './pids-limit.ts'
 import type { ChildLimits, ChildSpec, Sandbox } from './sandbox.ts'
 import type { Stdio } from './stdio.ts'
 import type { UidRange } from './uids.ts'
@@ -12,15 +14,18 @@ export interface ProcessHost {
   readonly cgroups: Cgroups | undefined
   readonly uids: UidRange
   readonly reaper: Reaper
-  readonly limits: ChildLimits
+  readonly limits: Omit<ChildLimits, 'pidsMax'>
+  readonly pids: PidsFacts
+  /** Watches the files in which cgroups count refused forks. */
+  readonly pidsWatches: DirectoryWatches
   /** The most open files that fnd can allow a child. */
   readonly openFilesHardMax: number
   /** Where socket directories are created at level `process`. */
   readonly socketsDir: string
 }
 
-/** Determines a process's share of the CPU, and what it can connect to. */
-export type Owner = Pick<StartSpec, 'appId' | 'milliCpus' | 'appNetwork'>
+/** Determines a process's share of the CPU, its limit on processes, and what it can connect to. */
+export type Owner = Pick<StartSpec, 'appId' | 'milliCpus' | 'appNetwork' | 'isService' | 'service'>
 
 export interface ProcessSpec
   extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts'>,
@@ -42,7 +47,6 @@ export interface ProcessSpec
   /** Whether descriptor 3 of the process is a pipe that ends only when fnd exits. */
   readonly hasLifeline?: boolean
   readonly stdio?: Stdio | undefined
-  readonly pidsMax?: number
   /** One of `oomScores`; absent: that of an instance. */
   readonly oomScore?: number
   /** The uid that owns the function's volume, which all processes of the function share. */
@@ -53,4 +57,13 @@ export interface ProcessSpec
 
 export function openFilesMaxOn(host: ProcessHost, use: FileUse = {}): number {
   return Math.min(openFilesMaxFor(use, host.limits.openFilesMax), host.openFilesHardMax)
+}
+
+/** A spare is already running, so it keeps its network and the limits that no cgroup enforces. */
+export function fitsSpare(host: ProcessHost, spec: StartSpec): boolean {
+  const { pids } = host
+  const needsMoreFiles = openFilesMaxOn(host, spec) > host.limits.openFilesMax
+  const needsOtherRlimit =
+    pids.enforcedBy === 'rlimit' && pidsLimitOn(pids, spec).max !== pidsLimitOn(pids).max
+  return spec.network === 'host' && !needsMoreFiles && !needsOtherRlimit
 }

@@ -44,7 +44,6 @@ import {
 } from '../../linux/constants.ts'
 import { SyscallError } from '../../linux/errors.ts'
 import { lastFd, reap, Script, sigsetBytes, syscall } from '../../linux/syscall.ts'
-import { processesHardMax } from '../host/host.ts'
 import { etcStamp } from './etc.ts'
 import { addPause, launchWithInit, type Spawned } from './init.ts'
 import {
@@ -107,7 +106,6 @@ export interface ChildSpec {
   readonly isShell?: boolean
   /** Used by level `namespaces` only. */
   readonly uid: number
-  readonly sharedUid?: number | undefined
   readonly network: 'host' | 'none'
   /** The host directory to mount at /fn. */
   readonly fnDir: string | undefined
@@ -337,12 +335,6 @@ function openNamespace(pid: number, kind: 'mnt' | 'user'): number {
   return fd
 }
 
-/**
- * Instances that share a uid also share its RLIMIT_NPROC, which is therefore multiplied by this.
- * Their cgroups still limit each of them.
- */
-const uidSharersMax = 16
-
 function addLimits(script: Script, child: ChildSpec, level: Sandbox['level']): void {
   const limit = (which: number, max: number) =>
     script.must('prlimit64', 0, which, BigUint64Array.from([BigInt(max), BigInt(max)]), 0)
@@ -351,9 +343,7 @@ function addLimits(script: Script, child: ChildSpec, level: Sandbox['level']): v
   limit(RLIMIT_MEMLOCK, 65_536)
   // The kernel counts the processes of a uid, which at level `process` is fnd's own.
   if (level === 'namespaces') {
-    const { pidsMax } = child.limits
-    const sharedMax = child.sharedUid && Math.min(pidsMax * uidSharersMax, processesHardMax())
-    limit(RLIMIT_NPROC, sharedMax || pidsMax)
+    limit(RLIMIT_NPROC, child.limits.pidsMax)
     for (let cap = 0; cap <= CAP_LAST_CAP; cap++)
       script.maybe('prctl', PR_CAPBSET_DROP, cap, 0, 0, 0)
   } else {

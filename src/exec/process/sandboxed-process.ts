@@ -3,25 +3,27 @@
  * are released exactly once, when the process has exited for whatever reason.
  */
 
-import { closeSync, fchownSync, mkdirSync, openSync, writeSync } from 'node:fs'
+import { closeSync, mkdirSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { withTimeout } from '../../base/time/wait.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import { makePipe, makeSharedMemory } from '../../linux/syscall.ts'
-import { Tickets, ticketsBytes } from '../../runtime/tickets.ts'
+import type { Tickets } from '../../runtime/tickets.ts'
 import { type Exit, type MeasuredProcess, nodeMemoryText } from '../driver.ts'
 import { removeTree } from '../files/remove-tree.ts'
 import { cpuQuotaUs } from '../host/cpu-quota.ts'
 import { openListenerDir } from '../instances/listener.ts'
+import type { FileUse } from '../instances/open-files.ts'
 import type { NetworkedProcess } from '../network.ts'
 import { oomScores } from '../policy.ts'
 import type { Cgroup } from './cgroups/cgroup.ts'
-import { Child } from './child.ts'
+import type { Child } from './child.ts'
 import { freezeProcesses, processFinder } from './freeze.ts'
 import { killAndWait } from './kill.ts'
+import { LimitWatch } from './limit-watch.ts'
+import { pidsLimitOn } from './pids-limit.ts'
 import {
   catchesTermination,
   descriptorTarget,
@@ -38,7 +40,8 @@ import {
   sessionPids,
 } from './proc.ts'
 import { type Owner, openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
-import { BindWatch, openChannel, receiveWatch } from './sockets/binds.ts'
+import type { BindWatch } from './sockets/binds.ts'
+import { spawnProcess } from './spawn.ts'
 
 /** How long draining a dead process's output may delay its release. */
 const drainMsMax = 5000
@@ -51,7 +54,7 @@ export class SandboxedProcess implements MeasuredProcess {
   readonly listener: string
   /** Settles when no process, group, directory or descriptor is left. Never rejects. */
   readonly released: Promise<Exit>
-  tickets: Tickets | undefined
+  readonly tickets: Tickets | undefined
   /** Set by whoever stops the process without its owner. Completes a sentence after "because". */
   stopReason: string | undefined
   readonly #host: ProcessHost
@@ -61,13 +64,15 @@ export class SandboxedProcess implements MeasuredProcess {
   /** Settles when the process is also below its app's cgroup, and has its CPU limit. */
   #placed: Promise<void>
   #hasCpuLimit = false
+  #pidsMax: number
+  #limitWatch: LimitWatch | undefined
   readonly #uid: number
   readonly #socketsDir: string | undefined
   readonly #descriptors = new Set<number>()
-  #binds: BindWatch | undefined
+  readonly #binds: BindWatch | undefined
   #network: NetworkedProcess | undefined
   #stdinFd: number
-  #initPid: number | undefined
+  readonly #initPid: number | undefined
   #memoryBytesMax: number | undefined
   #isOverMemory = false
   #nodeMemory: string | undefined
@@ -84,6 +89,7 @@ export class SandboxedProcess implements MeasuredProcess {
     this.#host = host
     this.name = spec.name
     this.#isShell = spec.isShell === true
+    this.#pidsMax = pidsLimitOn(host.pids, spec.owner).max
     for (const [key, value] of Object.entries(spec.env)) {
       assert(!`${key}${value}`.includes('\0'), 'an environment holds no NUL')
     }
@@ -96,18 +102,26 @@ export class SandboxedProcess implements MeasuredProcess {
       if (this.#socketsDir !== undefined) mkdirSync(this.#socketsDir, { mode: 0o700 })
       if (spec.memoryBytesMax !== undefined) this.limitMemory(spec.memoryBytesMax)
       this.#network = spec.owner?.appNetwork?.addProcess(this.#uid)
-      const { child, stdinFd } =
-        cgroup?.spawnInside(procsFiles => this.#spawn(spec, procsFiles)) ?? this.#spawn(spec, [])
-      this.child = child
-      this.#stdinFd = stdinFd
+      const resources = { uid: this.#uid, listener: this.listener, network: this.#network }
+      const spawn = (procsFiles: readonly string[]) =>
+        spawnProcess(host, spec, { ...resources, procsFiles })
+      const spawned = cgroup?.spawnInside(spawn) ?? spawn([])
+      this.child = spawned.child
+      this.tickets = spawned.tickets
+      this.#stdinFd = spawned.stdinFd
+      this.#initPid = spawned.initPid
+      this.#binds = spawned.binds
     } catch (cause) {
       void this.#releaseHost()
       throw cause
     }
+    // The caller of `fnd exec` gets the command's own output only.
+    if (spec.owner !== undefined && spec.stdio === undefined) this.#watchLimits(spec.owner, spec)
     this.#joined = this.#killOnFailure(async () => {
       raiseOomScore(this.child.pid, spec.oomScore ?? oomScores.instance)
       if (cgroup === undefined) await this.#join(spec.owner)
       this.#limitCpu(spec.owner)
+      if (spec.owner !== undefined) this.#limitWatch?.follow(this.#cgroup)
     })
     this.#placed = this.#joined
     this.released = this.child.exited.then(async exit => {
@@ -155,85 +169,12 @@ export class SandboxedProcess implements MeasuredProcess {
     }
   }
 
-  #spawn(spec: ProcessSpec, procsFiles: readonly string[]): { child: Child; stdinFd: number } {
-    const { sandbox, limits, reaper } = this.#host
-    const openFilesMax = openFilesMaxOn(this.#host, spec)
-    const opened: number[] = []
-    const open = (pipe = makePipe()) => {
-      opened.push(pipe.readFd, pipe.writeFd)
-      return pipe
-    }
-    let kept: readonly number[] = []
-    let pids: readonly number[] = []
-    const channel = spec.mayListen === true ? openChannel() : undefined
-    if (channel !== undefined) opened.push(channel.ownFd, channel.childFd)
-    try {
-      const hasTerminal = spec.stdio?.terminalPath !== undefined
-      const stdout = open(hasTerminal ? spec.stdio?.openOutput() : undefined)
-      const stderr = open()
-      const hasPipe = spec.hasStdin || spec.hasLifeline
-      const pipe = hasPipe ? open(makePipe({ blocks: true })) : { readFd: -1, writeFd: -1 }
-      if (sandbox.level === 'namespaces') {
-        // So that the process can open them again by a path such as /dev/stdout.
-        const fds = [stdout.writeFd, stderr.writeFd, ...(spec.stdio ? [spec.stdio.childFd] : [])]
-        for (const fd of fds) fchownSync(fd, this.#uid, this.#uid)
-      }
-      const cgroupFds = procsFiles.map(path => {
-        const fd = openSync(path, 'w')
-        opened.push(fd)
-        return fd
-      })
-      const { pid, initPid } = sandbox.spawn({
-        ...spec,
-        env: { ...spec.env, FN_LISTENER: this.listener },
-        stdinFd: spec.hasStdin ? pipe.readFd : (spec.stdio?.childFd ?? -1),
-        stdoutFd: stdout.writeFd,
-        stderrFd: (hasTerminal ? stdout : stderr).writeFd,
-        extraFd: spec.hasStdin ? this.#shareTickets(opened) : pipe.readFd,
-        hasTerminal,
-        cgroupFds,
-        bindsFd: channel?.childFd ?? -1,
-        limits: { ...limits, pidsMax: spec.pidsMax ?? limits.pidsMax, openFilesMax },
-        uid: this.#uid,
-        hostsFile: this.#network?.hostsFile,
-        isSpare: spec.owner === undefined,
-      })
-      this.#initPid = initPid
-      pids = initPid === undefined ? [pid] : [pid, initPid]
-      const watchFd = channel === undefined ? undefined : receiveWatch(channel.ownFd)
-      if (watchFd !== undefined) this.#binds = new BindWatch(watchFd, spec.env, spec.freePort)
-      if (this.#binds !== undefined) this.#binds.onNewPort = this.#network?.addPort
-      const fds = { stdout: stdout.readFd, stderr: stderr.readFd }
-      const child = new Child(pid, fds, reaper)
-      kept = [stdout.readFd, stderr.readFd, pipe.writeFd]
-      return { child, stdinFd: pipe.writeFd }
-    } catch (cause) {
-      killAll(pids)
-      for (const pid of pids) void reaper.wait(pid)
-      this.#binds?.close()
-      throw cause
-    } finally {
-      for (const fd of opened) if (!kept.includes(fd)) closeSync(fd)
-    }
-  }
-
-  /** -1 where the host refuses shared memory; calls then stay with the instance that got them. */
-  #shareTickets(opened: number[]): number {
-    try {
-      const fd = makeSharedMemory(ticketsBytes)
-      opened.push(fd)
-      this.tickets = new Tickets(fd)
-      return fd
-    } catch (cause) {
-      if (!isSystemError(cause)) throw cause
-      return -1
-    }
-  }
-
   async #join(owner: Owner | undefined): Promise<void> {
-    const { cgroups, limits } = this.#host
-    const cgroup = await cgroups?.create(this.name, limits.pidsMax, owner?.appId)
+    const pidsMax = this.#pidsMax
+    const cgroup = await this.#host.cgroups?.create(this.name, pidsMax, owner?.appId)
     this.#cgroup = cgroup
+    // A spare may have been claimed meanwhile.
+    if (this.#pidsMax !== pidsMax) cgroup?.limitPids(this.#pidsMax)
     if (this.#memoryBytesMax !== undefined) cgroup?.limitMemory(this.#memoryBytesMax)
     await cgroup?.join(this.child.pid)
   }
@@ -253,11 +194,28 @@ export class SandboxedProcess implements MeasuredProcess {
    * start does not wait for the move.
    */
   assignTo(owner: Owner): void {
+    const pidsMax = pidsLimitOn(this.#host.pids, owner).max
+    if (pidsMax !== this.#pidsMax) this.#cgroup?.limitPids(pidsMax)
+    this.#pidsMax = pidsMax
+    this.#watchLimits(owner)
     this.#placed = this.#killOnFailure(async () => {
       await this.#joined
       await this.#cgroup?.moveToApp(owner.appId)
       this.#limitCpu(owner)
+      this.#limitWatch?.follow(this.#cgroup)
     })
+  }
+
+  #watchLimits(owner: Owner, files?: FileUse): void {
+    const { pids, pidsWatches } = this.#host
+    const limits = {
+      pids: pidsLimitOn(pids, owner),
+      enforcedBy: pids.enforcedBy,
+      openFilesMax: openFilesMaxOn(this.#host, files),
+    }
+    const watch = new LimitWatch(limits, pidsWatches, text => this.child.note(text))
+    this.#limitWatch = watch
+    this.child.onStderr = chunk => watch.onStderr(chunk)
   }
 
   #limitCpu(owner: Owner | undefined): void {
@@ -453,6 +411,7 @@ export class SandboxedProcess implements MeasuredProcess {
       () => this.#killRest(),
       () => withTimeout(systemClock, child.drained, drainMsMax),
       () => child.abandonOutput().then(() => child.drained),
+      () => this.#limitWatch?.close(),
       () => {
         if (this.#stdinFd >= 0) closeSync(this.#stdinFd)
         this.#stdinFd = -1

@@ -9,7 +9,6 @@
 
 import { dirname, join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
-import { servicePidsFactor } from '../../config/service-limits.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
@@ -59,7 +58,6 @@ export interface ServicesDeps {
   readonly sandbox: Sandbox
   readonly hostNode: HostNode
   readonly records: ServiceRecords
-  readonly pidsMax: number
   readonly requestHeadBytesMax?: number | undefined
   readonly onOverlayRefused: (detail: string) => void
   readonly copier: Copier
@@ -172,7 +170,7 @@ export class Services {
     { env, freePort, fillsCache = false, ...options }: StartOptions,
   ): Promise<HostProcess> {
     const { manifest } = bundle
-    const { sandbox, runDir, pidsMax } = this.#deps
+    const { sandbox, runDir } = this.#deps
     const [commandsDir, memoryMb] = [this.#commandsDir, spec.heapMb ?? spec.memoryMb]
     const command = Object.hasOwn(manifest.processes, type) ? manifest.processes[type] : undefined
     if (command === undefined) {
@@ -220,8 +218,8 @@ export class Services {
         fnDir: undefined,
         network: spec.network,
         memoryBytesMax: spec.memoryMb * mib,
-        owner: spec,
-        pidsMax: pidsMax * servicePidsFactor,
+        // The one-off command of a function has the limits of a service too.
+        owner: { ...spec, isService: true },
         ...fileUseOfService(spec),
         hasStdin: false,
         isShell: true,

@@ -33,7 +33,7 @@ import {
 /** The highest `pid_max` of Linux. */
 export const pidsLimitMax = 2 ** 22
 
-/** The settings that apply only to web services. */
+/** The settings of web services. Few of them apply to functions too. */
 export const service = {
   runtime: {
     name: 'runtime',
@@ -189,11 +189,11 @@ export const service = {
     name: 'pids-limit',
     since: 11,
     type: integer(1, pidsLimitMax),
-    defaultText: '4096',
-    note: 'See [Containers](../topics/containers.md#processes-and-ulimits).',
-    help: "processes and threads of a service's container, up to the node's maximum",
+    defaultText: '1024, or 4096 for a web service',
+    note: 'See [Limits](../topics/isolation.md#processes-and-threads).',
+    help: "processes and threads of an instance, up to the node's maximum",
     restarts: true,
-    ignoredWhen: isNotImageService,
+    ignoredWhen: hasNoOwnPidsLimit,
   },
   ulimits: {
     name: 'ulimits',
@@ -461,6 +461,12 @@ export function isNotService(facts: FnFacts): Reason {
 
 export function isNotImageService(facts: FnFacts): Reason {
   return isNotImage(facts) || isNotService(facts)
+}
+
+function hasNoOwnPidsLimit(facts: FnFacts): Reason {
+  if (facts.kind === 'static') return 'a static site has no instances'
+  const isImageFunction = facts.kind === 'image' && !isImageService(facts)
+  return isImageFunction && "the container of a function gets the node's FND_MAX_PIDS"
 }
 
 function hasOwnRuntime(facts: FnFacts): Reason {

@@ -57,7 +57,11 @@ export function openAll(levelMax: 'namespaces' | 'process') {
     mkdirSync(testDir.dataDir, { recursive: true })
     writeFileSync(secretPath, 'the secret', { mode: 0o600 })
     listening = createServer().listen(privateSocket)
-    const env = { FND_MAX_TMP_BYTES: String(8 * mib), FND_MAX_PIDS: '60' }
+    const env = {
+      FND_MAX_TMP_BYTES: String(8 * mib),
+      FND_MAX_PIDS: '60',
+      FND_MAX_OPEN_FILES: '350',
+    }
     driver = await testDir.open({ output, levelMax, env })
     neighbour = await driver.start(specOf(image), 'neighbour', noSignal)
   })

@@ -5,7 +5,7 @@ import { until } from '../../until.ts'
 import { act, type Runs, spawner } from '../functions/children.ts'
 
 test('no exit code of 20,000 programs is lost, and no zombie stays', async () => {
-  await using fnd = await Fnd.start({ FND_MAX_PIDS: '200' })
+  await using fnd = await Fnd.start()
   const fields = { memory: 1024, timeout: 120, settings: { 'max-instances': 1 } }
   const { url } = await fnd.deploy('spawner', spawner, fields)
   const countProcesses = () => act<number>(url, 'countProcesses')

@@ -3,8 +3,8 @@
 import type { HostConfig } from 'dockerode'
 import { contain } from '../../../base/faults.ts'
 import {
+  hasSymptomOf,
   type ReachableLimit,
-  reachableLimits,
   reachedLimitNote,
 } from '../../../model/services/reached-limits.ts'
 import type { Container } from '../container.ts'
@@ -45,7 +45,7 @@ export class LimitWatch {
     this.#pollSoon()
     const text = decoder.decode(chunk)
     for (const limit of this.#unreported.keys()) {
-      if (!reachableLimits[limit].symptoms.some(one => one.test(text))) continue
+      if (!hasSymptomOf(limit, text)) continue
       const count = limit === 'pids' ? this.#refusedForks() : undefined
       if (count !== 0) this.#report(limit, count !== undefined)
     }
@@ -70,7 +70,8 @@ export class LimitWatch {
   }
 
   #report(limit: ReachableLimit, isCounted: boolean): void {
-    this.#note(reachedLimitNote(limit, this.#unreported.get(limit) ?? 0, isCounted))
+    const value = this.#unreported.get(limit) ?? 0
+    this.#note(reachedLimitNote({ subject: 'container', limit, value, isCounted }))
     this.#unreported.delete(limit)
   }
 }

@@ -2,6 +2,7 @@
 import type { HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../../config/docker.ts'
 import type { VariableName } from '../../../config/variables.ts'
+import { loweredLimitNote } from '../../../model/services/reached-limits.ts'
 import type { Ulimit, UlimitName } from '../../../model/services/ulimits.ts'
 import type { ServiceSettings } from '../../../model/settings.ts'
 
@@ -38,19 +39,15 @@ export function serviceLimitsOf(settings: ServiceSettings, facts: LimitFacts): S
   const pids = pidsLimitOf(settings, facts.config)
   const notes: string[] = []
   if (pids < (settings.pidsLimit ?? 0))
-    notes.push(loweredNote('pids_limit', [pids, 'FND_MAX_SERVICE_PIDS']))
+    notes.push(loweredLimitNote('pids_limit', pids, 'FND_MAX_SERVICE_PIDS'))
   const ulimits = new Map(defaultUlimitsOf(facts).map(one => [one.name, one]))
   for (const { name, soft, hard } of settings.ulimits ?? []) {
     const maximum = maximumOf(name, facts)
     const [max] = maximum
-    if (hard > max) notes.push(loweredNote(`${name} in ulimits`, maximum))
+    if (hard > max) notes.push(loweredLimitNote(`${name} in ulimits`, ...maximum))
     ulimits.set(name, { name, soft: Math.min(soft, max), hard: Math.min(hard, max) })
   }
   return { pids, ulimits: [...ulimits.values()], notes }
-}
-
-function loweredNote(limit: string, [value, source]: Maximum): string {
-  return `${limit} is lowered to ${value}, the most that ${source} allows`
 }
 
 function defaultUlimitsOf({ config, openFiles, hostMaxOf }: LimitFacts): Ulimit[] {

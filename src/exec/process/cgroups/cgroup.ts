@@ -15,6 +15,11 @@ export interface Cgroup {
   /** Moves the processes of a spare runtime's group below the group of an app. */
   moveToApp(appId: string): Promise<void>
   limitMemory(bytes: number): void
+  limitPids(max: number): void
+  /** How often a limit on processes has refused a fork or a thread. */
+  refusedForks(): number
+  /** The file for which inotify reports a change of `refusedForks`. */
+  readonly pidsEventsPath: string | undefined
   /** In microseconds per `cpuPeriodUs`; undefined lifts the limit. */
   limitCpu(quotaUs: number | undefined): void
   /** How often the OOM killer killed a process of the group. */

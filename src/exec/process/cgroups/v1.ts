@@ -45,10 +45,11 @@ export function openV1(own: Record<Controller, OwnGroup | undefined>, name: stri
     memoryBytes: () => (memory === undefined ? 0 : readFields(memory, 'memory.stat', heldFields)),
     async create(id, pidsMax, appId) {
       const dirs = flat.map(dir => join(dir, id))
-      const group = new GroupV1(id, dirs, memory && join(memory, id), apps)
+      const limited = { memory: memory && join(memory, id), pids: pids && join(pids, id) }
+      const group = new GroupV1(id, dirs, limited, apps)
       try {
         await settleAll([...dirs.map(dir => mkdir(dir)), group.moveToApp(appId)])
-        if (pids !== undefined) write(join(pids, id), 'pids.max', pidsMax)
+        group.limitPids(pidsMax)
         return group
       } catch (cause) {
         await group.remove()
@@ -91,14 +92,21 @@ class GroupV1 implements Cgroup {
   readonly #name: string
   readonly #dirs: readonly string[]
   readonly #memory: string | undefined
+  readonly #pids: string | undefined
   readonly #apps: AppGroups | undefined
   /** The instance's groups in the CPU hierarchy, the current one first. */
   readonly #leaves: Leaf[] = []
 
-  constructor(name: string, dirs: readonly string[], memory?: string, apps?: AppGroups) {
+  constructor(
+    name: string,
+    dirs: readonly string[],
+    limited: Record<'memory' | 'pids', string | undefined>,
+    apps?: AppGroups,
+  ) {
     this.#name = name
     this.#dirs = dirs
-    this.#memory = memory
+    this.#memory = limited.memory
+    this.#pids = limited.pids
     this.#apps = apps
   }
 
@@ -132,6 +140,18 @@ class GroupV1 implements Cgroup {
     // The limit with swap must never be below the limit on memory alone.
     write(this.#memory, 'memory.limit_in_bytes', bytes)
     writeIfPresent(this.#memory, 'memory.memsw.limit_in_bytes', bytes)
+  }
+
+  limitPids(max: number): void {
+    if (this.#pids !== undefined) write(this.#pids, 'pids.max', max)
+  }
+
+  refusedForks(): number {
+    return this.#pids === undefined ? 0 : readFields(this.#pids, 'pids.events', ['max'])
+  }
+
+  get pidsEventsPath(): string | undefined {
+    return this.#pids && join(this.#pids, 'pids.events')
   }
 
   limitCpu(quotaUs: number | undefined): void {

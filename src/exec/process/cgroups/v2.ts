@@ -138,6 +138,8 @@ class GroupV2 implements Cgroup {
   /** Undefined without the cpu controller, when a move would gain nothing. */
   readonly #addLeaf: ((appId: string) => Promise<Leaf>) | undefined
   #bytesMax: number | undefined
+  /** Set if the limit has changed since the group was created. */
+  #pidsMax: number | undefined
 
   constructor(leaf: Leaf, addLeaf: ((appId: string) => Promise<Leaf>) | undefined) {
     this.#leaf = leaf
@@ -160,6 +162,7 @@ class GroupV2 implements Cgroup {
     this.#former = this.#leaf
     this.#leaf = to
     if (this.#bytesMax !== undefined) this.limitMemory(Math.max(0, this.#bytesMax - runtimeBytes))
+    if (this.#pidsMax !== undefined) this.limitPids(this.#pidsMax)
     await moveAll(this.#former.dir, to.dir)
   }
 
@@ -167,6 +170,19 @@ class GroupV2 implements Cgroup {
     this.#bytesMax = bytes
     write(this.#leaf.dir, 'memory.max', bytes)
     writeIfPresent(this.#leaf.dir, 'memory.swap.max', 0)
+  }
+
+  limitPids(max: number): void {
+    this.#pidsMax = max
+    write(this.#leaf.dir, 'pids.max', max)
+  }
+
+  refusedForks(): number {
+    return this.#sum('pids.events', 'max')
+  }
+
+  get pidsEventsPath(): string {
+    return join(this.#leaf.dir, 'pids.events')
   }
 
   limitCpu(quotaUs: number | undefined): void {
