@@ -23,6 +23,7 @@ import { parseArgs } from 'node:util'
 import type { BunPlugin } from 'bun'
 import manifest from './package.json' with { type: 'json' }
 import { bundleConsole } from './src/api/console/bundle.ts'
+import { preloadSource } from './src/runtime/fixes/source.ts'
 import type { EmbeddedLibrary } from './src/store/disk/lmdb-addon.ts'
 
 const root = import.meta.dir
@@ -217,6 +218,7 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
       'hashThreadUrl',
       'src/bundler/directory/hash-thread.ts',
     ),
+    'src/runtime/fixes/source.ts': `export const preloadSource = ${JSON.stringify(preloadSource)}`,
     ...(!isClient && {
       'src/runtime/source.ts': `const text = ${JSON.stringify(await bundled(runtimeMain))}
         export const runtimeSource = async () => text`,

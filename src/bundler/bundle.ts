@@ -12,6 +12,8 @@ import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import type { BundleManifest, Manifest } from '../model/manifests/manifest.ts'
 import { bundleFilesMax } from '../model/objects.ts'
+import { bundledPreload } from '../runtime/fixes/names.ts'
+import { preloadSource } from '../runtime/fixes/source.ts'
 import { filesIn, isDataDir } from './files.ts'
 import { findLauncher, launchOf } from './launch.ts'
 import { checkAddons } from './native/v8.ts'
@@ -26,9 +28,10 @@ import {
 import { type DeclaredSchedule, declaredSchedules } from './schedules.ts'
 import { checkExecutable, filesUsedByScript, isExecutableAt } from './script.ts'
 import { startScriptOf } from './start-script.ts'
+import { manifestOf } from './trace/package-json.ts'
 import { servesProject } from './trace/references.ts'
 import { requestUseOf } from './trace/request-use.ts'
-import { manifestOf, type Traced, type TraceOptions, trace } from './trace/trace.ts'
+import { type Traced, type TraceOptions, trace } from './trace/trace.ts'
 import { wranglerOf } from './wrangler.ts'
 
 export interface BundleFile {
@@ -110,18 +113,19 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
   const isWhole =
     options.dir !== undefined || (isServed && existsSync(join(project, 'package.json')))
   const rest = isWhole ? remainingFiles(project, traced) : undefined
-  const paths = [...traced.files.keys(), ...(rest?.files ?? [])]
+  const tracedFiles = new Map([...traced.files, ...traced.otherFiles])
+  const paths = [...new Set([...tracedFiles.keys(), ...(rest?.files ?? [])])]
   const root = commonRoot(
     [...paths, ...traced.links.keys(), ...traced.links.values()].map(dirname),
     project,
   )
   const bundlePath = (absolute: string) => relativePath(root, absolute)
   const entryPath = bundlePath(entry).replace(/\.\w+$/, extension => extension.toLowerCase())
-  const files = paths.map(file => {
+  const files: BundleFile[] = paths.map(file => {
     const stat = statSync(file)
     return {
       path: file === entry ? entryPath : bundlePath(file),
-      content: traced.files.get(file) ?? { file, bytes: stat.size },
+      content: tracedFiles.get(file) ?? { file, bytes: stat.size },
       isExecutable: isExecutableAt(file, stat.mode & 0o100),
       origin: file,
     }
@@ -129,6 +133,11 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
   const links = [...traced.links]
     .filter(([from, to]) => from !== to)
     .map(([from, to]) => ({ path: bundlePath(from), target: relativePath(dirname(from), to) }))
+  if (traced.needsPreload) files.push(preloadFile())
+  const preloads = [
+    ...(traced.needsPreload ? [bundledPreload] : []),
+    ...traced.preloads.map(bundlePath),
+  ]
   const worker = [wranglerOf(project)].find(one => one?.file === entry)
   const env = { ...npmEnvOf(project, traced), ...script?.env, ...worker?.env }
   const manifest: Manifest = {
@@ -139,7 +148,7 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
     ...(project === root ? {} : { cwd: bundlePath(project) }),
     ...(start === undefined ? {} : { start: { entry: bundlePath(start.file), args: start.args } }),
     ...(traced.tsconfig === undefined ? {} : { tsconfig: bundlePath(traced.tsconfig) }),
-    ...(traced.preloads.length === 0 ? {} : { preloads: traced.preloads.map(bundlePath) }),
+    ...(preloads.length === 0 ? {} : { preloads }),
     ...(Object.keys(env).length > 0 ? { env } : {}),
     ...(script && !start && script.args.length > 0 ? { args: script.args } : {}),
     ...launchOf(entry, traced, worker !== undefined),
@@ -164,7 +173,13 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
     notes.push(`unsupported wrangler settings were ignored: ${worker.unsupported.join(', ')}`)
   const code = traced.own.get(entry) ?? ''
   const schedules = declaredSchedules({ dir: project, entry: { file: entry, code } })
-  return { manifest, files, links, inputs: [...traced.files.keys()], schedules, notes }
+  return { manifest, files, links, inputs: [...tracedFiles.keys()], schedules, notes }
+}
+
+/** The runtime of 0.8.0 has no preload of its own, and runs this copy. */
+function preloadFile(): BundleFile {
+  const content = new TextEncoder().encode(preloadSource)
+  return { path: bundledPreload, content, isExecutable: false }
 }
 
 /** The variables of `npm start` that the code reads. */

@@ -3,8 +3,8 @@ import { existsSync, readFileSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import { fileAt, startWordsOf } from './start-script.ts'
+import { manifestOf } from './trace/package-json.ts'
 import { packageDirOf } from './trace/packages.ts'
-import { manifestOf } from './trace/trace.ts'
 import { wranglerOf } from './wrangler.ts'
 
 const stems = ['index', 'main', 'func', 'mod', 'server', 'app', 'src/index', 'src/main']

@@ -3,6 +3,7 @@ import { existsSync, realpathSync } from 'node:fs'
 import { CliError } from '../base/cli-error.ts'
 import { FndError } from '../base/errors.ts'
 import { type Manifest, parseManifest } from '../model/manifests/manifest.ts'
+import { bundledPreload } from '../runtime/fixes/names.ts'
 import type { BundleContent } from './bundle.ts'
 import { isWithin } from './platform.ts'
 
@@ -59,6 +60,10 @@ function overridden(manifest: Manifest, override: Readonly<Record<string, unknow
         hint: 'see the fields of fnd.json in docs/reference/file-formats.md',
       })
     }
+  }
+  // The flag replaces the project's preloads. `--no-patch` removes fnd's.
+  if (manifest.preloads?.includes(bundledPreload)) {
+    fields.preloads = [...new Set([bundledPreload, ...((fields.preloads ?? []) as string[])])]
   }
   return JSON.parse(JSON.stringify(fields))
 }

@@ -4,8 +4,8 @@ import { dirname, extname, join, resolve } from 'node:path'
 import { parse } from 'shell-quote'
 import { shimTarget } from './platform.ts'
 import { procfileOf } from './procfile.ts'
+import { manifestOf } from './trace/package-json.ts'
 import { isCode } from './trace/source.ts'
-import { manifestOf } from './trace/trace.ts'
 
 export interface StartScript {
   /** Absolute. */

@@ -165,7 +165,7 @@ async function run({ cwd, manifest, env }: RuntimeJob, own: Stoppable): Promise<
     calls,
     onCallFinished: callId => output.end(callId),
   })
-  installRuntime(interceptor)
+  installRuntime(interceptor, manifest)
   if (manifest.platform !== undefined) installPlatform[manifest.platform]()
   if (manifest.clustered === true) becomeClusterWorker()
   interceptor.installBun()

@@ -1,11 +1,22 @@
 /** Adds globals and fixes to Bun, so that code runs as on the platform that it was written for. */
 
+import { join } from 'node:path'
+import type { Manifest } from '../model/manifests/manifest.ts'
+import { globalDispatcher } from './fixes/dispatcher/choice.ts'
+import { installFixes } from './fixes/install.ts'
+import { bundledPreload, preloadName } from './fixes/names.ts'
 import type { ServerInterceptor } from './listen.ts'
 import { awslambda } from './platforms/lambda.ts'
 import { installWorkerEvents } from './platforms/service-worker.ts'
 import { WebSocketPair } from './websocket.ts'
 
-export function installRuntime(interceptor: ServerInterceptor): void {
+export function installRuntime(
+  interceptor: ServerInterceptor,
+  { preloads }: Pick<Manifest, 'preloads'>,
+): void {
+  installFixes()
+  // The bundle's copy then does nothing. `writeRunFiles` puts this one beside the runtime.
+  if (preloads?.includes(bundledPreload)) require(join(import.meta.dir, 'bin', preloadName))
   Object.assign(globalThis, { awslambda, WebSocketPair })
   installFetch(interceptor)
   installWorkerEvents()
@@ -18,7 +29,8 @@ export function installRuntime(interceptor: ServerInterceptor): void {
 function installFetch(interceptor: ServerInterceptor): void {
   const fetch = globalThis.fetch
   const decoding = async (input: string | URL | Request, init?: BunFetchRequestInit) => {
-    const unix = interceptor.socketOfUrl(input)
+    // The option `unix` would bypass a dispatcher, which may be a guard against local addresses.
+    const unix = globalDispatcher() === undefined ? interceptor.socketOfUrl(input) : undefined
     const response = await fetch(input, unix === undefined ? init : { unix, ...init })
     if (response.headers.has('content-encoding') && init?.decompress !== false) {
       response.headers.delete('content-encoding')

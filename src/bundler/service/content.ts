@@ -9,8 +9,9 @@ import { type DirectoryOptions, describeLeftOut, listDirectory } from '../direct
 import { slashed } from '../platform.ts'
 import { declaredSchedules } from '../schedules.ts'
 import { startOf } from '../script.ts'
+import { manifestOf } from '../trace/package-json.ts'
 import { statOf } from '../trace/references.ts'
-import { manifestOf, trace } from '../trace/trace.ts'
+import { trace } from '../trace/trace.ts'
 import { ignoredDatabaseWarnings } from './databases.ts'
 import type { ProjectFacts, ServiceMode } from './mode.ts'
 import { unreadWarnings } from './unread.ts'
@@ -92,8 +93,11 @@ function packagesUsedBy(dir: string, entry: string): string[] {
   if (existsSync(join(dir, 'node_modules'))) return []
   try {
     const project = realpathSync(dir)
-    const { files, links } = trace(realpathSync(join(dir, entry)), { project, included: [] })
-    const names = [...files.keys(), ...links.keys()].flatMap(
+    const { files, otherFiles, links } = trace(realpathSync(join(dir, entry)), {
+      project,
+      included: [],
+    })
+    const names = [...files.keys(), ...otherFiles.keys(), ...links.keys()].flatMap(
       path => /\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(slashed(path))?.[1] ?? [],
     )
     return [...new Set(names)]

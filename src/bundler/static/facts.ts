@@ -1,8 +1,8 @@
 /** Tells a site from a project that happens to have an `index.html`. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { manifestOf } from '../trace/package-json.ts'
 import { statOf } from '../trace/references.ts'
-import { manifestOf } from '../trace/trace.ts'
 
 const serverFiles = /\.(?:php|py|rb|ru|go|jar|csproj)$|^(?:Cargo\.toml|pom\.xml)$/
 

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
-import { manifestOf } from '../trace/trace.ts'
+import { manifestOf } from '../trace/package-json.ts'
 
 interface Build {
   readonly sourceDir: string

@@ -1,26 +1,22 @@
 /**
  * Finds all files that a program needs at run time. They are deployed unchanged and in the same
  * layout, so that the code behaves as it does locally. Imports are followed with the runtime's own
- * resolver; other files are found by the string literals that name them.
+ * resolver, and then with Node's; other files are found by the string literals that name them.
  */
 import { isUtf8 } from 'node:buffer'
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
-import { createRequire, isBuiltin } from 'node:module'
+import { isBuiltin } from 'node:module'
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { installedAt, packageName, type Resolved } from '../../runtime/packages/resolver.ts'
+import { substitutes } from '../../runtime/packages/substitutes.ts'
+import { withoutWebWorker } from '../../runtime/packages/web-worker.ts'
 import { filesIn, isInDataDir, isPrivate } from '../files.ts'
 import { ignoresCase, isMiscased, slashed } from '../platform.ts'
 import { isCompiledBy, type Tsconfig, tsconfigFor } from '../tsconfig.ts'
 import { filesReferencedBy } from './assets.ts'
-import {
-  installedAt,
-  isLocationDependent,
-  loadsByName,
-  packageDirOf,
-  packageFiles,
-  packageName,
-} from './packages.ts'
-import { withoutWebWorker, withRealUndici } from './patches.ts'
+import { dependenciesOf, manifestOf, withoutBom } from './package-json.ts'
+import { isLocationDependent, loadsByName, packageDirOf, packageFiles } from './packages.ts'
 import {
   conventionalPaths,
   isLink,
@@ -31,6 +27,7 @@ import {
   referencedPaths,
   statOf,
 } from './references.ts'
+import { ImportResolver } from './resolver.ts'
 import {
   decodeText,
   formatBuildErrors,
@@ -44,6 +41,8 @@ import {
 export interface Traced {
   /** Absolute path → what is deployed instead of the file's own bytes, where that differs. */
   readonly files: ReadonlyMap<string, Uint8Array | undefined>
+  /** More such files, which only another runtime loads. The facts below ignore them. */
+  readonly otherFiles: ReadonlyMap<string, Uint8Array | undefined>
   /** Absolute path of a symbolic link → where it leads. */
   readonly links: ReadonlyMap<string, string>
   /** Code of the project itself, without types and comments. */
@@ -56,6 +55,8 @@ export interface Traced {
   readonly tsconfig: string | undefined
   /** Some of the code can start an HTTP server of Node. */
   readonly isServer: boolean
+  /** Some package works as on Node only with the preload of `runtime/fixes`. */
+  readonly needsPreload: boolean
   /** Private files, such as `.env`, that the code references and that are left out. */
   readonly excluded: ReadonlySet<string>
   /** Modules that are not installed, and that the code loads only dynamically. */
@@ -69,7 +70,7 @@ export interface TraceOptions {
   readonly project: string
   /** Additional files and directories to deploy. */
   readonly included: readonly string[]
-  /** False leaves all code as it is. */
+  /** False leaves the packages to Bun. */
   readonly patch?: boolean | undefined
   /** `NODE_PATH` of the start script. */
   readonly nodePath?: string | undefined
@@ -91,10 +92,18 @@ export function trace(entry: string, options: TraceOptions): Traced {
   const tracer = new Tracer(options)
   for (const one of options.preloads ?? []) tracer.preload({ ...one, isNeeded: true })
   tracer.follow(entry)
-  return tracer
+  const { files, own, resolved, preloads, excluded, missing, withDynamicReads } = tracer
+  const { tsconfig, isServer, needsPreload } = tracer
+  const embedded = {
+    ...structuredClone({ own, resolved, excluded, missing, withDynamicReads }),
+    ...{ files: new Map(files), preloads, tsconfig, isServer, needsPreload },
+  }
+  tracer.followOtherRuntimes()
+  const otherFiles = new Map(files.entries().filter(([path]) => !embedded.files.has(path)))
+  return { ...embedded, otherFiles, links: tracer.links }
 }
 
-class Tracer implements Traced {
+class Tracer {
   readonly files = new Map<string, Uint8Array | undefined>()
   readonly links = new Map<string, string>()
   readonly own = new Map<string, string>()
@@ -104,17 +113,18 @@ class Tracer implements Traced {
   readonly withDynamicReads = new Set<string>()
   readonly missing = new Set<string>()
   isServer = false
+  needsPreload = false
   tsconfig: string | undefined
   readonly #project: string
   readonly #included: readonly string[]
   readonly #isPatching: boolean
-  readonly #aliases: object
-  readonly #nodePath: readonly string[]
+  readonly #resolver: ImportResolver
+  /** What other runtimes load for the imports that were followed. */
+  readonly #alternatives: Resolved[] = []
   readonly #pending: PendingFile[] = []
   readonly #seen = new Set<string>()
   readonly #undecoded = new Set<string>()
   readonly #wholePackages = new Set<string>()
-  readonly #requires = new Map<string, NodeJS.Require>()
   readonly #tsconfigs = new Map<string, Tsconfig | undefined>()
   readonly #tsconfigCache = new Map<string, unknown>()
   /** Installed for the project, and not reached yet. */
@@ -124,8 +134,12 @@ class Tracer implements Traced {
 
   constructor({ project, included, nodePath, patch }: TraceOptions) {
     this.#isPatching = patch !== false
-    this.#aliases = manifestOf(project)._moduleAliases ?? {}
-    this.#nodePath = nodePath?.split(':') ?? []
+    this.#resolver = new ImportResolver({
+      project,
+      aliases: manifestOf(project)._moduleAliases ?? {},
+      nodePath: nodePath?.split(':') ?? [],
+      tsconfigOf: dir => this.#tsconfigOf(dir),
+    })
     this.#project = project
     this.#included = included
     this.#dependencies = new Set(dependenciesOf(project))
@@ -161,6 +175,21 @@ class Tracer implements Traced {
       files: this.#errors.map(error => error.file),
       ...(hint === undefined ? {} : { hint }),
     })
+  }
+
+  /** A function can be switched to Node without a deploy, so it brings what Node would load. */
+  followOtherRuntimes(): void {
+    for (const { file, path } of this.#alternatives) {
+      this.#recordLinksOn(path)
+      this.#add(file, false)
+      for (let next = this.#pending.pop(); next !== undefined; next = this.#pending.pop()) {
+        try {
+          this.#read(next)
+        } catch {
+          // The embedded runtime does not need the file, and Node reports it if it is loaded.
+        }
+      }
+    }
   }
 
   #add(path: string, isNeeded: boolean): void {
@@ -200,9 +229,8 @@ class Tracer implements Traced {
     // A file that is only referenced may be a script for browsers, which is deployed byte for byte.
     const isAsset = !isNeeded && !isUtf8(bytes) && (bytes[0] ?? 0) < 0xef
     if (isAsset) this.#undecoded.add(path)
-    const text = isAsset
-      ? bytes.toString('latin1')
-      : this.#applyPatches(path, decodeText(displayPath, bytes))
+    const text = isAsset ? bytes.toString('latin1') : decodeText(displayPath, bytes)
+    if (sharesDispatcher(text)) this.needsPreload ||= this.#isPatching
     if (bytes[0] === 0xef || bytes[0] === 0xfe || bytes[0] === 0xff) {
       this.files.set(path, new TextEncoder().encode(text))
     }
@@ -281,7 +309,10 @@ class Tracer implements Traced {
   }
 
   #readPackaged(path: string, packageDir: string): void {
-    const text = this.#applyPatches(path, readFileSync(path, 'utf8'))
+    const text = readFileSync(path, 'utf8')
+    if (withoutWebWorker(text) !== text || sharesDispatcher(text)) {
+      this.needsPreload ||= this.#isPatching
+    }
     let imports: readonly SourceImport[] = []
     try {
       imports = importsOf(path, text)
@@ -301,23 +332,15 @@ class Tracer implements Traced {
     for (const name of locatedPackages(text)) this.#addFromPackage(name, path)
   }
 
-  #applyPatches(path: string, text: string): string {
-    if (!this.#isPatching) return text
-    const isInstalled = () => installedAt('undici', dirname(path)) !== undefined
-    const isOwn = packageDirOf(path) === undefined
-    const changed = withRealUndici(isOwn ? text : withoutWebWorker(text), isInstalled)
-    if (changed !== text) this.files.set(path, new TextEncoder().encode(changed))
-    return changed
-  }
-
   /** False when there is no such module. */
   #import({ specifier, isRequire }: SourceImport, from: string, isNeeded: boolean): boolean {
     if (/^(?:(?:node:)?https?|ws)$/.test(specifier)) this.isServer = true
-    if (isBuiltin(specifier) || /^(bun|node|data):/.test(specifier)) return true
+    if (isBuiltin(specifier) && !substitutes.has(specifier)) return true
+    if (/^(bun|node|data):/.test(specifier)) return true
     if (/^https?:/.test(specifier)) return false
     const found = this.#resolve(specifier, from, isRequire)
     if (found === undefined) return false
-    // Bun has its own version of some packages, such as `node-fetch`, and gives only a name.
+    // A package that is not installed may have a substitute, for which Bun gives only a name.
     if (!isAbsolute(found)) return true
     if (ignoresCase() && specifier.startsWith('.')) {
       if (isMiscased(resolve(dirname(from), specifier), realpathSync.native(found))) return false
@@ -346,40 +369,15 @@ class Tracer implements Traced {
   }
 
   #resolve(specifier: string, from: string, isRequire: boolean): string | undefined {
-    const dir = dirname(from)
-    const direct = this.#resolveDirectly(specifier, dir, isRequire)
-    if (direct !== undefined || specifier.startsWith('.')) return direct
-    const candidates = this.#tsconfigOf(dir)?.candidates(specifier) ?? []
-    for (const candidate of [...candidates, ...this.#aliasCandidates(specifier)]) {
-      const found = this.#resolveDirectly(candidate, dir, isRequire)
-      if (found !== undefined) return found
-    }
-    return undefined
-  }
-
-  /** Where `NODE_PATH` and the package module-alias send an import. */
-  #aliasCandidates(specifier: string): readonly string[] {
-    const aliases = Object.entries(this.#aliases)
-      .filter(([alias]) => `${specifier}/`.startsWith(`${alias}/`))
-      .map(([alias, installPath]) => installPath + specifier.slice(alias.length))
-    const searched = this.#nodePath.map(dir => join(dir, specifier))
-    return [...aliases, ...searched].map(path => resolve(this.#project, path))
-  }
-
-  #resolveDirectly(specifier: string, dir: string, isRequire: boolean): string | undefined {
-    try {
-      // A query string forces a new module instance, and is not part of the file name.
-      const name = specifier.replace(/^([./].*)\?.*$/, '$1')
-      if (!isRequire) return Bun.resolveSync(name, dir)
-      let require = this.#requires.get(dir)
-      if (require === undefined) {
-        require = createRequire(join(dir, 'x.js'))
-        this.#requires.set(dir, require)
-      }
-      return require.resolve(name)
-    } catch {
-      return undefined
-    }
+    const request = { specifier, dir: dirname(from), isRequire }
+    const byBun = this.#resolver.resolveAsBun(request)
+    this.#alternatives.push(...this.#resolver.resolveAsNode(request))
+    const override = this.#isPatching ? this.#resolver.override(request) : undefined
+    if (override === undefined) return byBun
+    this.needsPreload = true
+    // Releases with an earlier Bun cannot run the preload.
+    if (byBun && isAbsolute(byBun)) this.#alternatives.push({ file: byBun, path: byBun })
+    return override.file
   }
 
   /** Records symlinks, since the runtime resolves a module through the path that was imported. */
@@ -449,36 +447,9 @@ class Tracer implements Traced {
   }
 }
 
-function dependenciesOf(dir: string): readonly string[] {
-  const manifest = manifestOf(dir)
-  return [
-    ...Object.keys({
-      ...(manifest.dependencies as object | undefined),
-      ...(manifest.optionalDependencies as object | undefined),
-    }),
-  ]
-}
-
-/** Fields of a `package.json`; none where there is no readable one. */
-export function manifestOf(dir: string): Readonly<Record<string, unknown>> {
-  const path = join(dir, 'package.json')
-  if (!existsSync(path)) return {}
-  try {
-    return JSON.parse(decodeText(path, readFileSync(path))) as Record<string, unknown>
-  } catch (cause) {
-    if (!(cause instanceof SyntaxError)) throw cause
-    throw new CliError('usage', `${path} is not valid JSON: ${cause.message}`, {
-      hint: 'fix the syntax; package.json allows no comments or trailing commas',
-      cause,
-    })
-  }
-}
-
-/** Strips a byte order mark, which Bun rejects in JSON. */
-function withoutBom(path: string): Uint8Array | undefined {
-  const bytes = readFileSync(path)
-  if (bytes[0] !== 0xef && bytes[0] !== 0xfe && bytes[0] !== 0xff) return undefined
-  return new TextEncoder().encode(decodeText(path, bytes))
+/** Code may have a copy of undici compiled in, whose dispatcher must apply in threads too. */
+function sharesDispatcher(text: string): boolean {
+  return text.includes('undici.globalDispatcher')
 }
 
 /** Installing packages does not help with a wrong relative path, so the two get their own hints. */

@@ -1,6 +1,8 @@
 /** Writes the files that every instance reads under its own uid, whatever the umask is. */
 import { chmodSync, constants, copyFileSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { preloadName } from '../../runtime/fixes/names.ts'
+import { preloadSource } from '../../runtime/fixes/source.ts'
 import { runtimeSource } from '../../runtime/source.ts'
 import { runtimeScript } from './environment.ts'
 import { initFile } from './init.ts'
@@ -14,6 +16,7 @@ export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {
   // Every instance sees this directory already, which saves a mount.
   writeFile(join(binDir, 'php-env.ini'), phpSettings, 0o644)
   writeFile(join(binDir, initFile.name), initFile.bytes, 0o500)
+  writeFile(join(binDir, preloadName), preloadSource, 0o644)
   return {
     mountPoint: makeDir(join(runDir, 'root'), 0o755),
     fndPath: executableForAll(runDir),

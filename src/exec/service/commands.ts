@@ -1,12 +1,14 @@
 /** The commands that a service finds on its PATH, and the rest of its environment. */
 import { chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { preloadFlag, preloadName } from '../../runtime/fixes/names.ts'
+import { preloadSource } from '../../runtime/fixes/source.ts'
 import { cutDestroyedResponses, rethrowHandlerErrors } from '../../runtime/node-errors.ts'
 import { baseEnv, type Env, runtimeEnv, runtimeScript } from '../process/environment.ts'
 import { nodeHeapFlags } from '../process/languages/heaps.ts'
 import { sandboxNodeDir } from './mounts.ts'
 import { packageManagerSource } from './package-manager/source.ts'
-import { preferInstalledPackages, preloadName, serveExportsOnlyAsBun } from './preload.ts'
+import { serveExportsOnlyAsBun } from './preload.ts'
 import type { Workspace } from './workspace.ts'
 
 export const sandboxCommandsDir = '/.fnd/commands'
@@ -23,7 +25,7 @@ export function writeCommands(dir: string, seenDir: string, fndPath: string): vo
     `command=$(BUN_OPTIONS= ${runner} ${tool} "$@") || exit; eval "$command"; exit`
   const manager = (name: string) => [`any/${name}`, `#!/bin/sh\n${runScript(name)}\n`]
   const files = Object.entries({
-    [preloadName]: `(${preferInstalledPackages})();
+    [preloadName]: `${preloadSource};
 (${serveExportsOnlyAsBun})();
 (${rethrowHandlerErrors})(${cutDestroyedResponses})\n`,
     'scripts.js': packageManagerSource,
@@ -93,9 +95,9 @@ export function serviceEnv(facts: EnvironmentFacts): Env {
   }
   const nodeDirs = nodeDir ? [join(commandsDir, 'host'), nodeDir] : [join(commandsDir, 'embedded')]
   path.push(join(commandsDir, 'any'), ...nodeDirs, baseEnv.PATH)
-  const preload = join(commandsDir, preloadName).replace(/[^\w/.-]/g, '\\$&')
+  const preload = preloadFlag(join(commandsDir, preloadName))
   // These variables also reach the processes that are started by `process.execPath`.
-  const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install --preload=${preload}` }
+  const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install ${preload}` }
   return {
     ...baseEnv,
     ...runtimeEnv,

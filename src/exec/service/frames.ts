@@ -2,7 +2,7 @@
  * Removes fnd's frames from the stack traces of a web service. That cannot be done in its process,
  * where the runtime prints errors itself. Pure.
  */
-import { preloadName } from './preload.ts'
+import { preloadName } from '../../runtime/fixes/names.ts'
 
 const marker = Buffer.from(`/${preloadName}:`)
 /** A frame is a line of its own, or follows an escaped line break in a line of JSON. */

@@ -64,7 +64,8 @@ export function testWorkspace(wrapper: readonly string[] = [], isOverlay?: boole
     }, 'another instance runs')
     const [early, names] = (await run(`[early, ${list}]`)) as [string, string[]]
     expect(early).toBe('early')
-    expect(names).toHaveLength(1)
+    // The other one is fnd's preload.
+    expect(names).toHaveLength(2)
     expect(names).not.toContain(late)
   })
 

@@ -2,7 +2,7 @@
 import { existsSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
-import { manifestOf } from '../../../bundler/trace/trace.ts'
+import { manifestOf } from '../../../bundler/trace/package-json.ts'
 import { runTool } from '../../project/run-tool.ts'
 import type { Session } from '../../session.ts'
 

@@ -1,14 +1,4 @@
-/** Patches code that works on Node but would fail on Bun. Line numbers are preserved. */
-
-const undiciImport = /\b(?:from\s*|require\(|import\()["']undici(?=["'])/g
-const undiciClient =
-  /\bundici\w*\.(?:\w*Pool|Client)\b|\b(?:\w*Pool|Client)\b[\w\s,:]*\}[\w\s=(]*["']undici["']/
-
-/** Bun replaces `undici`, with empty classes for its clients. A path gets the installed one. */
-export function withRealUndici(text: string, isInstalled: () => boolean): string {
-  if (!text.includes('undici') || !undiciClient.test(text) || !isInstalled()) return text
-  return text.replace(undiciImport, '$&/index.js')
-}
+/** Patches packages that would take Bun for a browser. Positions are preserved. Pure. */
 
 const hasSelf = `typeof self ?!==? ?["']undefined["'](?= ?&& ?`
 const isWindowless = new RegExp(

@@ -1,0 +1,12 @@
+/** The names under which `preload.ts` is stored. */
+
+/** The log recognises the file's frames by this name, so it must differ from a project's files. */
+export const preloadName = 'fnd-preload.js'
+
+/** The copy at the root of a function's bundle. A manifest that lists it asks for the preload. */
+export const bundledPreload = 'fnd-preload.cjs'
+
+/** The flag as a word of `BUN_OPTIONS`. */
+export function preloadFlag(path: string): string {
+  return `--preload=${path.replace(/[^\w/.-]/g, '\\$&')}`
+}
