@@ -1,6 +1,7 @@
 /** Installed packages, and which of them need more than the code that is imported. */
-import { readdirSync, statSync } from 'node:fs'
-import { join, sep } from 'node:path'
+import { existsSync, readdirSync, statSync } from 'node:fs'
+import { dirname, join, sep } from 'node:path'
+import { packageName } from '../../runtime/packages/resolver.ts'
 import { slashed } from '../platform.ts'
 
 /** The directory of the package that a file belongs to; undefined for code of the project. */
@@ -15,6 +16,17 @@ export function packageDirOf(path: string): string | undefined {
 /** The name of that package. The path may also be one in a bundle. */
 export function packageNameOf(path: string): string | undefined {
   return /^(?:.*\/)?node_modules\/((?:@[^/]+\/)?[^/]+)\//.exec(slashed(path))?.[1]
+}
+
+/** The directory of a package as the runtime resolves it from `dir`. */
+export function installedAt(specifier: string, dir: string): string | undefined {
+  const [name] = packageName.exec(specifier) ?? []
+  if (name === undefined) return undefined
+  for (let at = dir; ; at = dirname(at)) {
+    const installPath = join(at, 'node_modules', name)
+    if (existsSync(installPath)) return installPath
+    if (at === dirname(at)) return undefined
+  }
 }
 
 /** Code that uses its own location reads files, starts programs, or loads modules dynamically. */

@@ -8,7 +8,7 @@ import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'n
 import { isBuiltin } from 'node:module'
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
-import { installedAt, packageName, type Resolved } from '../../runtime/packages/resolver.ts'
+import { packageName, type Resolved } from '../../runtime/packages/resolver.ts'
 import { substitutes } from '../../runtime/packages/substitutes.ts'
 import { withoutWebWorker } from '../../runtime/packages/web-worker.ts'
 import { filesIn, isInDataDir, isPrivate } from '../files.ts'
@@ -16,7 +16,13 @@ import { ignoresCase, isMiscased, slashed } from '../platform.ts'
 import { isCompiledBy, type Tsconfig, tsconfigFor } from '../tsconfig.ts'
 import { filesReferencedBy } from './assets.ts'
 import { dependenciesOf, manifestOf, withoutBom } from './package-json.ts'
-import { isLocationDependent, loadsByName, packageDirOf, packageFiles } from './packages.ts'
+import {
+  installedAt,
+  isLocationDependent,
+  loadsByName,
+  packageDirOf,
+  packageFiles,
+} from './packages.ts'
 import {
   conventionalPaths,
   isLink,

@@ -5,6 +5,7 @@ import { dirname, extname, resolve } from 'node:path'
 import { type LoadKind, nodeConditions } from './exports.ts'
 import { withInstalledImports } from './imports.ts'
 import { NodeResolver } from './resolver.ts'
+import { substitutes } from './substitutes.ts'
 import { withoutWebWorker } from './web-worker.ts'
 
 type ResolveFilename = (
@@ -94,6 +95,7 @@ class LoaderHooks {
 
   #override(specifier: string, dir: string, kind: LoadKind): string | undefined {
     if (specifier.startsWith('.') || specifier.startsWith('/')) return undefined
+    if (Module.isBuiltin(specifier) && !substitutes.has(specifier)) return undefined
     const key = `${kind}\0${dir}\0${specifier}`
     if (!this.#overrides.has(key)) {
       const found = this.#resolver.override(specifier, resolve(dir), this.#conditionsOf(kind))

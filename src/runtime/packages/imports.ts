@@ -29,6 +29,8 @@ const computedImport = new RegExp(
 const computedLengthMax = 100_000
 
 export function withInstalledImports(path: string, text: string, find: FindInstalled): string {
+  // Nearly every file ends here.
+  if (text.search(quotedName) < 0 && text.search(computedImport) < 0) return text
   const names = [...text.matchAll(quotedName)]
   const literals = names.flatMap(match => literalEdit(text, match, find) ?? [])
   const mayCompute = names.length > 0 || text.length <= computedLengthMax

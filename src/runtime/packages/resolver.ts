@@ -3,7 +3,7 @@
  * instance both use it, so the files that are uploaded are those that are loaded.
  */
 import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs'
-import { basename, dirname, isAbsolute, join, resolve } from 'node:path'
+import { basename, dirname, isAbsolute, join, resolve, sep } from 'node:path'
 import { givesBunWebBuild, type Mapping, mappingOf, targetOf } from './exports.ts'
 import { substitutes } from './substitutes.ts'
 
@@ -29,6 +29,7 @@ const extensions = ['.js', '.json', '.node']
 
 export class NodeResolver {
   readonly #packages = new Map<string, Package | undefined>()
+  readonly #searchPaths = new Map<string, readonly string[]>()
   readonly #located = new Map<string, Located | undefined>()
 
   /** Returns undefined if there is no such file. Does not know the built-in modules. */
@@ -78,11 +79,29 @@ export class NodeResolver {
     }
     const [name = ''] = packageName.exec(specifier) ?? []
     const isSelf = scope?.fields.name === name && Boolean(scope.fields.exports)
-    const found = isSelf ? scope.dir : installedAt(name, dir)
+    const found = isSelf ? scope.dir : this.#installedAt(name, dir)
     if (found === undefined) return undefined
     const subpath = `.${specifier.slice(name.length)}`
     const exports = this.#packageAt(found)?.fields.exports
     return { dir: found, subpath, mapping: exports ? mappingOf(exports, subpath) : undefined }
+  }
+
+  #installedAt(name: string, dir: string): string | undefined {
+    return this.#searchPathOf(dir)
+      .map(modules => `${modules}${sep}${name}`)
+      .find(path => this.#packageAt(path) !== undefined || existsSync(path))
+  }
+
+  /** Each start of a service passes here for hundreds of imports, so the result is kept. */
+  #searchPathOf(dir: string): readonly string[] {
+    let dirs = this.#searchPaths.get(dir)
+    if (dirs === undefined) {
+      const above = dir === dirname(dir) ? [] : this.#searchPathOf(dirname(dir))
+      const own = join(dir, 'node_modules')
+      dirs = existsSync(own) ? [own, ...above] : above
+      this.#searchPaths.set(dir, dirs)
+    }
+    return dirs
   }
 
   #scopeOf(dir: string): Package | undefined {
@@ -108,17 +127,6 @@ export class NodeResolver {
   }
 }
 
-/** The directory of a package as the runtime finds it from `dir`. */
-export function installedAt(specifier: string, dir: string): string | undefined {
-  const [name] = packageName.exec(specifier) ?? []
-  if (name === undefined) return undefined
-  for (let at = dir; ; at = dirname(at)) {
-    const installPath = join(at, 'node_modules', name)
-    if (existsSync(installPath)) return installPath
-    if (at === dirname(at)) return undefined
-  }
-}
-
 /** The start of an import that names its package. */
 export const packageName = /^(@[^/]+\/)?[^/]+/
 
@@ -133,7 +141,7 @@ function isPackageTarget(subpath: string, target: string): boolean {
 
 function readPackage(dir: string): Package | undefined {
   const path = join(dir, 'package.json')
-  if (!isFile(path)) return undefined
+  if (!existsSync(path)) return undefined
   try {
     return { dir, fields: Object(JSON.parse(readFileSync(path, 'utf8').replace(/^\ufeff/, ''))) }
   } catch {
