@@ -4,7 +4,8 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { Fnd } from '../../e2e/fnd.ts'
-import { deployFiles } from '../../e2e/project.ts'
+import { command, deployFiles } from '../../e2e/project.ts'
+import { until } from '../../until.ts'
 import { writeFiles } from '../../volumes/sync/synced-volume.ts'
 
 let fnd: Fnd
@@ -179,4 +180,15 @@ test("a function's fetch honours a dispatcher, also for the function's own serve
       }).listen(3000)`,
   })
   expect(await resultOf(join(dir, 'main.cjs'), 'guarded')).toEqual(['pong', 'refused'])
+})
+
+test("fetch warns of an agent of Bun's substitute, and sends the request", async () => {
+  const dir = write('stored', {
+    'main.ts': `import { Agent } from 'undici'
+      const dispatcher = new Agent()
+      export default async () => (await fetch('${fnd.url}/healthz', { dispatcher })).status`,
+  })
+  expect(await resultOf(join(dir, 'main.ts'), 'stored', '--app', 'old', '--no-patch')).toBe(200)
+  const warning = 'fetch ignores the dispatcher Agent'
+  await until(async () => (await command(fnd, 'logs', 'old/stored')).includes(warning), warning)
 })

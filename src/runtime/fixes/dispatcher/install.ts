@@ -1,11 +1,11 @@
 /** Makes the global `fetch` honour undici's dispatchers, which Bun ignores. */
-import { globalDispatcher, ownDispatcherOf, requestKey } from './choice.ts'
+import { type Dispatcher, globalDispatcher, ownDispatcherOf, requestKey } from './choice.ts'
 import { fetchThrough } from './fetch.ts'
 
 export function honourDispatchers(): void {
   const native = globalThis.fetch
   function fetch(input: string | URL | Request, init?: BunFetchRequestInit): Promise<Response> {
-    const own = ownDispatcherOf(input, init)
+    const own = withoutSubstitute(ownDispatcherOf(input, init))
     const dispatcher = own ?? globalDispatcher()
     if (dispatcher === undefined) return native(input, init)
     if (/^(?:data|blob):/i.test(input instanceof Request ? input.url : String(input))) {
@@ -20,6 +20,23 @@ export function honourDispatchers(): void {
     return Promise.reject(new TypeError(`${problem}. Pass a dispatcher instead of the option.`))
   }
   globalThis.fetch = Object.assign(fetch, native)
+}
+
+let hasWarned = false
+
+/** The agents of Bun's substitute for undici are empty. Code that 0.8.0 stored passes them. */
+function withoutSubstitute(dispatcher: Dispatcher | undefined): Dispatcher | undefined {
+  if (dispatcher === undefined || typeof dispatcher.dispatch === 'function') return dispatcher
+  const { constructor: type } = dispatcher
+  if (!Object.values(process.getBuiltinModule('undici') ?? {}).includes(type)) return dispatcher
+  if (!hasWarned) {
+    console.warn(
+      `fetch ignores the dispatcher ${type.name}, because the package undici was not deployed. ` +
+        'Install it and deploy again, without --no-patch.',
+    )
+  }
+  hasWarned = true
+  return undefined
 }
 
 /** On Node, a `Request` and its copies keep the option `dispatcher`. */
