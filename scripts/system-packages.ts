@@ -13,16 +13,17 @@ function missingPackages(lists: readonly string[]): string[] {
   )
 }
 
-function aptGet(...args: string[]): Promise<number> {
-  return Bun.spawn(['apt-get', '-q', ...args], {
+function aptGet(prefix: readonly string[], ...args: string[]): Promise<number> {
+  return Bun.spawn([...prefix, 'apt-get', '-q', ...args], {
     env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive' },
     stdio: ['ignore', 2, 2],
   }).exited
 }
 
-/** Resolves with the reason why the system tests cannot run, if there is one. */
+/** Resolves with the reason why the tests cannot run, if any. `prefix` runs `apt-get`. */
 export async function prepareSystem(
   lists = ['test/system/packages.txt'],
+  prefix: readonly string[] = [],
 ): Promise<string | undefined> {
   // `su` and cron leave out the folders of dockerd, nginx and debootstrap.
   process.env.PATH = `${process.env.PATH}:/usr/sbin:/sbin`
@@ -30,8 +31,8 @@ export async function prepareSystem(
   const wanted = missingPackages(lists)
   if (isRoot && wanted.length > 0 && Bun.which('apt-get') !== null) {
     console.log(`Installing with apt-get: ${wanted.join(' ')}`)
-    await aptGet('update')
-    await aptGet('install', '-y', '--no-install-recommends', ...wanted)
+    await aptGet(prefix, 'update')
+    await aptGet(prefix, 'install', '-y', '--no-install-recommends', ...wanted)
   }
   const missing = missingPackages(lists)
   const problems = [

@@ -50,6 +50,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   config: ['faults/input', 'upgrade/start-script'],
   console: ['system/console/'],
   exec: ['system/functions/', 'faults/services', 'faults/starts'],
+  'exec/process/namespaces': ['system/tools/'],
   'exec/docker': ['system/docker/', 'faults/containers', 'faults/hosts'],
   gateway: ['system/clients/', 'long/fuzz-calls', 'faults/http'],
   health: ['cluster/status', 'service/doctor', 'functions/doctor'],
@@ -105,7 +106,8 @@ export const sandboxedFiles = new RegExp(
  * Chromium aborts its requests whenever another test adds a network interface, and the apps of the
  * recipes must not reach the internet. The recipe for a domain boots a machine without a network.
  */
-export const ownNetworkFiles = /^test\/system\/(compose\/|console\/|clients\/|recipes\/(?!domain))/
+export const ownNetworkFiles =
+  /^test\/system\/(tools\/|compose\/|console\/|clients\/|recipes\/(?!domain))/
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
 export const unbatchedFiles: readonly string[] = [

@@ -18,6 +18,7 @@ import { type ProcessLimitsConfig, readProcessLimits } from './process-limits.ts
 import { type QueueConfig, readQueue } from './queue.ts'
 import { defaultBytes, type Env, Reader, timerMsMax } from './reader.ts'
 import { type RedisConfig, readRedis } from './redis.ts'
+import { readSharedPaths } from './shared-paths.ts'
 import { readAcme, readCaCertificates, readTls, type TlsConfig, type TlsFlags } from './tls.ts'
 import { readTracing, type TracingConfig } from './tracing.ts'
 import { unknownVariables } from './unknown-variables.ts'
@@ -105,6 +106,8 @@ export interface ExecConfig {
   readonly pidsMax: number
   readonly openFilesMax: number
   readonly processLimits: ProcessLimitsConfig
+  /** Further paths of the host that instances can read at level `namespaces`. */
+  readonly sharedPaths: readonly string[]
   /** Refuse to run functions with less than `namespaces` isolation. */
   readonly isIsolationRequired: boolean
 }
@@ -167,12 +170,13 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     )
   }
   const publicUrl = readPublicUrl(read, listen?.port === 443 ? acme?.names[0] : undefined)
+  const dataDir = resolve(flags.data ?? read.text('FND_DATA'))
   const config: Omit<Config, 'warnings'> = {
     host: listen?.host ?? '0.0.0.0',
     port: listen?.port ?? 8080,
     tls,
     admin: readAdmin(read, flags, { port: listen?.port, publicUrl, isAuthOff }),
-    dataDir: resolve(flags.data ?? read.text('FND_DATA')),
+    dataDir,
     stateDir: userDir('state', env),
     isDevelopment: false,
     isAuthOff,
@@ -187,7 +191,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     queue: readQueue(read),
     audit: readAudit(read),
     redis,
-    exec: readExec(read),
+    exec: readExec(read, dataDir),
     tracing: readTracing(read),
     legacy: readLegacy(read),
     docker: readDocker(read, homeFrom(env)),
@@ -308,7 +312,7 @@ function readLimits(read: Reader): Limits {
   }
 }
 
-function readExec(read: Reader): ExecConfig {
+function readExec(read: Reader, dataDir: string): ExecConfig {
   return {
     memoryBytesMax: read.size('FND_MAX_TOTAL_MEMORY_BYTES'),
     startTimeoutMs: read.milliseconds('FND_HOT_START_TIMEOUT_MSECS', { min: 1, max: timerMsMax }),
@@ -321,6 +325,7 @@ function readExec(read: Reader): ExecConfig {
     // A runtime itself needs eight open files.
     openFilesMax: read.count('FND_MAX_OPEN_FILES', { min: 16, fallback: 350 }),
     processLimits: readProcessLimits(read),
+    sharedPaths: readSharedPaths(read, dataDir),
     isIsolationRequired: read.flag('FND_REQUIRE_ISOLATION'),
   }
 }

@@ -470,6 +470,9 @@ const functions = {
     exceeded:
       'the function gets `EMFILE`; if it prints that error or calls hang, its log names the limit',
   },
+  FND_SHARED_PATHS: {
+    help: 'further files and directories of the host that every instance outside a container can read, separated by commas. See [Isolation](../topics/isolation.md#sharing-further-paths)',
+  },
   FND_REQUIRE_ISOLATION: {
     default: 'off',
     help: 'functions run only where namespaces isolate them',

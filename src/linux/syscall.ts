@@ -24,6 +24,7 @@ import { constants as os, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { assert, StartError } from '../base/errors.ts'
 import {
+  AT_FDCWD,
   CLONE_VFORK,
   CLONE_VM,
   F_ADD_SEALS,
@@ -34,7 +35,9 @@ import {
   MFD_ALLOW_SEALING,
   MFD_CLOEXEC,
   O_CLOEXEC,
+  O_CREAT,
   O_NONBLOCK,
+  O_WRONLY,
   SIG_SETMASK,
   WNOHANG,
 } from './constants.ts'
@@ -213,6 +216,13 @@ export class Script {
   /** Adds a system call whose failure is ignored. */
   maybe(name: SyscallName, ...args: readonly (number | string | NodeJS.TypedArray)[]): this {
     return this.#push(0, name, args)
+  }
+
+  /** A script cannot use results, so this opens the file as descriptor 0, and leaves it open. */
+  writeFile(path: string, text: string): this {
+    return this.maybe('close', 0)
+      .must('openat', AT_FDCWD, path, O_WRONLY | O_CREAT, 0o644)
+      .must('write', 0, text, Buffer.byteLength(text))
   }
 
   execve(path: string, argv: readonly string[], env: Readonly<Record<string, string>>): this {

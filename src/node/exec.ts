@@ -127,6 +127,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
           { detail },
           'memory limits are polled and apps have no CPU weights; add Delegate=yes to the unit',
         ),
+      onPathLeftOut: detail => log.warn({ detail }, 'a path of FND_SHARED_PATHS is not shared'),
       onSparesGivenUp: detail =>
         log.warn({ detail }, 'spare runtimes cannot start; cold starts will take longer'),
     }),

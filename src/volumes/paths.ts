@@ -3,7 +3,7 @@
 import { lstatSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { FndError } from '../base/errors.ts'
-import { systemDirs } from '../exec/process/namespaces/root.ts'
+import { systemDirs } from '../exec/process/namespaces/shared-paths.ts'
 import { stepsTo } from '../exec/service/volume-mounts.ts'
 import type { Bundle } from '../store/bundles/bundles.ts'
 import { fileAdvice } from './path-notices.ts'

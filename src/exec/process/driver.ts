@@ -131,6 +131,7 @@ export class ProcessDriver implements Driver {
           ...this.#runtimeSpec(undefined, 'host', undefined, { env: bunHeapEnv(sizeMb) }),
           name: this.#newName(),
         }),
+      filesStamp: () => host.sandbox.filesStamp(),
       onGivenUp: options.onSparesGivenUp,
     })
     if (host.cgroups?.hasMemory !== true) this.#watch = watchMemory(this.#processes)

@@ -15,6 +15,7 @@ import { openCgroups } from './cgroups/open.ts'
 import { Reaper } from './child.ts'
 import type { Refusal } from './namespaces/requirements.ts'
 import type { SandboxOptions } from './namespaces/root.ts'
+import { SharedPaths } from './namespaces/shared-paths.ts'
 import { killAll, pidsWithEnv, pidsWithUid, seesLinkedFile } from './proc.ts'
 import type { ProcessHost } from './process-spec.ts'
 import { writeRunFiles, writeRuntimeCommands } from './run-files.ts'
@@ -28,6 +29,8 @@ export interface HostOptions {
   readonly onNotDelegated?: (detail: string) => void
   /** Called if fnd runs as root, and yet cannot isolate functions. */
   readonly onNotIsolated?: (refusal: Refusal) => void
+  /** Called if a path of `FND_SHARED_PATHS` is not shared, because it is missing, for example. */
+  readonly onPathLeftOut?: (detail: string) => void
   /** Confines less than the host allows; for tests and for `fnd run`. */
   readonly levelMax?: 'namespaces' | 'process'
 }
@@ -100,7 +103,7 @@ function chooseSandbox(options: HostOptions, paths: SandboxOptions, uids: UidRan
   const isOff = options.levelMax === 'process'
   const opened = isOff
     ? { sandbox: plainSandbox(paths), refusal: turnedOff }
-    : openSandbox(paths, uids)
+    : openSandbox(paths, uids, sharedPathsOf(options))
   const { refusal } = opened
   if (refusal === undefined) return opened
   if (options.config.isIsolationRequired) {
@@ -108,6 +111,11 @@ function chooseSandbox(options: HostOptions, paths: SandboxOptions, uids: UidRan
   }
   if (!isOff && process.geteuid?.() === 0) options.onNotIsolated?.(refusal)
   return opened
+}
+
+function sharedPathsOf({ config, dataDir, onPathLeftOut }: HostOptions): SharedPaths {
+  const onLeftOut = (detail: string) => onPathLeftOut?.(detail)
+  return new SharedPaths({ given: config.sharedPaths, dataDir, onLeftOut })
 }
 
 /** Under the data directory, unless its path is too long for a socket. */

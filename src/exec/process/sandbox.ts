@@ -12,6 +12,7 @@
 
 import { closeSync, existsSync } from 'node:fs'
 import { constants } from 'node:os'
+import { StartError } from '../../base/errors.ts'
 import {
   AT_FDCWD,
   CAP_LAST_CAP,
@@ -44,8 +45,8 @@ import {
 } from '../../linux/constants.ts'
 import { SyscallError } from '../../linux/errors.ts'
 import { lastFd, reap, Script, sigsetBytes, syscall } from '../../linux/syscall.ts'
-import { etcStamp } from './etc.ts'
 import { addPause, launchWithInit, type Spawned } from './init.ts'
+import { addAccounts, readHostAccounts } from './namespaces/accounts.ts'
 import {
   probeRefusal,
   type Refusal,
@@ -53,6 +54,7 @@ import {
   unmetRequirement,
 } from './namespaces/requirements.ts'
 import { type OldRoot, openTemplate, openTree, type SandboxOptions } from './namespaces/root.ts'
+import type { SharedPath, SharedPaths } from './namespaces/shared-paths.ts'
 import { addSeccomp } from './seccomp.ts'
 import { addBindWatch } from './sockets/binds.ts'
 import type { UidRange } from './uids.ts'
@@ -65,7 +67,7 @@ const serviceMountPoints = [
   ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/', '.fnd/transpiled/'],
   ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node', 'dev/console'],
   'dev/shm/',
-  ...['etc/passwd', 'etc/group', ...functionMountPoints],
+  ...functionMountPoints,
 ]
 
 export interface ChildLimits {
@@ -80,8 +82,10 @@ export interface Mounts {
   readonly cloneFlags: number
   /** Further directories that the read-only root must have. */
   readonly mountPoints?: readonly string[]
-  /** `fds` is disposed of once the script has run. */
-  add(script: Script, uid: number, fds: DisposableStack): void
+  /** The home directory in /etc/passwd, instead of /tmp. */
+  readonly home?: string
+  /** `fds` is disposed of once the script has run. The mounts must not hide `shared`. */
+  add(script: Script, uid: number, fds: DisposableStack, shared: readonly SharedPath[]): void
 }
 
 export interface ChildSpec {
@@ -129,6 +133,8 @@ export interface Sandbox {
   spawn(child: ChildSpec): Spawned
   /** Mounts /fn and /etc/hosts in a running spare. */
   attach(pid: number, fnDir: string, hostsFile: string | undefined): void
+  /** Changes when a new child would see other files of the host than the running ones. */
+  filesStamp(): string
   close(): void
 }
 
@@ -138,25 +144,29 @@ export interface OpenedSandbox {
   readonly refusal?: Refusal
 }
 
-/** Opens the strongest level that the host allows. */
-export function openSandbox(options: SandboxOptions, uids: UidRange): OpenedSandbox {
+/** Opens the strongest level that the host allows. Throws `StartError`. */
+export function openSandbox(
+  options: SandboxOptions,
+  uids: UidRange,
+  paths: SharedPaths,
+): OpenedSandbox {
   const privileges = readPrivileges()
   const refusal = unmetRequirement(privileges)
   if (refusal !== undefined) return { sandbox: plainSandbox(options), refusal }
   try {
-    return { sandbox: namespaceSandbox(options, uids.first) }
+    return { sandbox: namespaceSandbox(options, paths, uids.first) }
   } catch (cause) {
     if (!(cause instanceof SyscallError)) throw cause
     return { sandbox: plainSandbox(options), refusal: probeRefusal(privileges, cause.message) }
   }
 }
 
-function namespaceSandbox(options: SandboxOptions, probeUid: number): Sandbox {
+function namespaceSandbox(options: SandboxOptions, paths: SharedPaths, probeUid: number): Sandbox {
   try {
-    return new NamespaceSandbox(options, 'unmounted', probeUid)
+    return new NamespaceSandbox(options, paths, 'unmounted', probeUid)
   } catch (cause) {
     if (!(cause instanceof SyscallError)) throw cause
-    return new NamespaceSandbox(options, 'covered', probeUid)
+    return new NamespaceSandbox(options, paths, 'covered', probeUid)
   }
 }
 
@@ -182,13 +192,17 @@ class PlainSandbox implements Sandbox {
     const script = new Script().must('setsid')
     for (const fd of child.cgroupFds) script.must('write', fd, '0', 1)
     using fds = new DisposableStack()
-    child.mounts?.add(script, child.uid, fds)
+    child.mounts?.add(script, child.uid, fds, [])
     addLimits(script, child, 'process')
     return addExec(script, child).launch(child.mounts?.cloneFlags ?? 0)
   }
 
   attach(): void {
     // The bundle is used from its directory on the host.
+  }
+
+  filesStamp(): string {
+    return ''
   }
 
   close(): void {
@@ -206,16 +220,36 @@ class NamespaceSandbox implements Sandbox {
   readonly #oldRoot: OldRoot
   /** The roots that instances start from. That of web services has more mount points. */
   readonly #templateFds = new Map<'function' | 'service', number>()
-  #etcStamp = ''
+  readonly #paths: SharedPaths
+  /** What the templates contain, and its stamp. */
+  #shared: readonly SharedPath[]
+  #accounts = readHostAccounts()
+  #stamp: string
 
-  constructor(options: SandboxOptions, oldRoot: OldRoot, probeUid: number) {
+  constructor(options: SandboxOptions, paths: SharedPaths, oldRoot: OldRoot, probeUid: number) {
     this.#options = options
     this.#oldRoot = oldRoot
+    this.#paths = paths
+    this.#stamp = paths.stamp()
+    this.#shared = paths.list('built-in')
     try {
       this.#probe(probeUid)
+      if (paths.hasGiven) this.#addGivenPaths()
     } catch (cause) {
       this.close()
       throw cause
+    }
+  }
+
+  /** This follows the probe, so that a bad path cannot pass for a host without namespaces. */
+  #addGivenPaths(): void {
+    this.close()
+    this.#shared = this.#paths.list()
+    try {
+      this.#templateFd('function')
+    } catch (cause) {
+      if (!(cause instanceof SyscallError)) throw cause
+      throw new StartError(`FND_SHARED_PATHS: cannot mount a path (${cause.message}); remove it`)
     }
   }
 
@@ -225,8 +259,9 @@ class NamespaceSandbox implements Sandbox {
     using fds = new DisposableStack()
     script.maybe('unshare', CLONE_NEWCGROUP)
     this.#addRoot(script, child.limits.tmpBytesMax, this.#rootFor(child.mounts, fds))
+    addAccounts(script, this.#accounts, child.uid, child.mounts?.home ?? '/tmp')
     if (child.isSpare !== true) addHosts(script, child.hostsFile, fds)
-    child.mounts?.add(script, child.uid, fds)
+    child.mounts?.add(script, child.uid, fds, this.#shared)
     if (child.fnDir !== undefined) addMount(script, child.fnDir, '/fn', fds)
     addLimits(script, child, 'namespaces')
     addIdentity(script, child.uid)
@@ -246,6 +281,10 @@ class NamespaceSandbox implements Sandbox {
     reap(script.launch(0).pid, true)
   }
 
+  filesStamp(): string {
+    return this.#paths.stamp()
+  }
+
   close(): void {
     for (const fd of this.#templateFds.values()) closeSync(fd)
     this.#templateFds.clear()
@@ -255,19 +294,24 @@ class NamespaceSandbox implements Sandbox {
   #templateFd(kind: 'function' | 'service'): number {
     const mountPoints = kind === 'service' ? serviceMountPoints : functionMountPoints
     const fd =
-      this.#templateFds.get(kind) ?? openTemplate(this.#options, this.#oldRoot, mountPoints)
+      this.#templateFds.get(kind) ??
+      openTemplate(this.#options, this.#oldRoot, mountPoints, this.#shared)
     this.#templateFds.set(kind, fd)
     return fd
   }
 
   #rootFor(mounts: Mounts | undefined, fds: DisposableStack): number {
-    const stamp = etcStamp()
-    if (stamp !== this.#etcStamp) this.close()
-    this.#etcStamp = stamp
+    const stamp = this.#paths.stamp()
+    if (stamp !== this.#stamp) {
+      this.close()
+      this.#shared = this.#paths.list()
+      this.#accounts = readHostAccounts()
+      this.#stamp = stamp
+    }
     if (!mounts?.mountPoints?.length) return this.#templateFd(mounts ? 'service' : 'function')
     const own = mounts.mountPoints.filter(path => path !== '/tmp').map(path => `${path.slice(1)}/`)
     const all = [...new Set([...serviceMountPoints, ...own])]
-    return fds.adopt(openTemplate(this.#options, this.#oldRoot, all), closeSync)
+    return fds.adopt(openTemplate(this.#options, this.#oldRoot, all, this.#shared), closeSync)
   }
 
   #addRoot(script: Script, tmpBytesMax: number, rootFd: number): void {
@@ -290,7 +334,7 @@ class NamespaceSandbox implements Sandbox {
   #probe(uid: number): void {
     const script = new Script()
     using fds = new DisposableStack()
-    this.#addRoot(script, 65_536, this.#rootFor(undefined, fds))
+    this.#addRoot(script, 65_536, this.#templateFd('function'))
     addMount(script, this.#options.binDir, '/fn', fds)
     addIdentity(script, uid)
     // If fnd runs in a chroot, entering a namespace leads to another root than the new one.

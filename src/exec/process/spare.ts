@@ -4,7 +4,6 @@
  */
 
 import { isSystemError } from '../../linux/errors.ts'
-import { etcStamp } from './etc.ts'
 import { spareSizeMb } from './languages/heaps.ts'
 import type { SandboxedProcess } from './sandboxed-process.ts'
 
@@ -12,6 +11,8 @@ export interface SpareOptions {
   readonly count: number
   /** Starts a spare with a heap for this memory. Throws a system error if the host refuses. */
   readonly start: (sizeMb: number) => SandboxedProcess
+  /** Changes when new processes would see other files of the host than the running ones. */
+  readonly filesStamp: () => string
   /** Called once when spares keep exiting or failing to start, and retries become infrequent. */
   readonly onGivenUp: (detail: string) => void
 }
@@ -29,8 +30,8 @@ export class Spares {
   /** The size of the latest claim. A heap cannot be resized, so new spares follow the demand. */
   #nextSizeMb = spareSizeMb()
   #timer: ReturnType<typeof setTimeout> | undefined
-  /** The state of /etc in which the waiting spares started. */
-  #etcStamp = ''
+  /** The `filesStamp` with which the waiting spares started. */
+  #filesStamp = ''
   #failures = 0
   #isClosed = false
 
@@ -67,9 +68,9 @@ export class Spares {
   }
 
   #dropOutdated(): void {
-    const stamp = etcStamp()
-    if (stamp === this.#etcStamp) return
-    this.#etcStamp = stamp
+    const stamp = this.#options.filesStamp()
+    if (stamp === this.#filesStamp) return
+    this.#filesStamp = stamp
     for (const spare of this.#waiting.splice(0)) void spare.stop(0)
   }
 

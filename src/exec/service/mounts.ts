@@ -1,5 +1,5 @@
 /** The system calls that give an instance of a web service its writable directories. */
-import { closeSync, existsSync, openSync, readFileSync, writeFileSync } from 'node:fs'
+import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import {
   AT_FDCWD,
@@ -12,8 +12,7 @@ import {
   MS_BIND,
   MS_NODEV,
   MS_NOSUID,
-  O_CREAT,
-  O_WRONLY,
+  S_IFREG,
 } from '../../linux/constants.ts'
 import { reap, Script } from '../../linux/syscall.ts'
 import type { VolumeDir } from '../files/volume.ts'
@@ -45,11 +44,16 @@ export interface SandboxFiles {
 /** For level `namespaces`. All that the instance writes is in memory, and goes with it. */
 export function sandboxMounts(files: SandboxFiles): Mounts {
   const { project, bytesMax, sharedBytesMax, tools, volumes = [] } = files
-  const add: Mounts['add'] = (script, uid, fds) => {
+  const mountPoints = volumes.flatMap(({ path }) => (path.startsWith('/') ? stepsTo(path) : []))
+  const add: Mounts['add'] = (script, uid, fds, hostPaths) => {
     const makeOwn = (name: string) =>
       script
         .must('mkdirat', AT_FDCWD, join(scratchDir, name), 0o755)
         .must('fchownat', AT_FDCWD, join(scratchDir, name), uid, uid, 0)
+    const makeStep = (path: string) =>
+      script
+        .maybe('mkdirat', AT_FDCWD, path, 0o755)
+        .maybe('fchownat', AT_FDCWD, path, uid, uid, AT_SYMLINK_NOFOLLOW)
     const attach = (source: string, target: string, attributes: number, usersFd = 0) => {
       const fd = fds.adopt(openTree(source, attributes, usersFd), closeSync)
       script.must('move_mount', fd, '', AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH)
@@ -65,9 +69,13 @@ export function sandboxMounts(files: SandboxFiles): Mounts {
     }
     for (const name of usualDirs) makeOwn(`var/${name}`)
     script.must('symlinkat', '/run', AT_FDCWD, '/var/run')
-    // Many programs fail if their uid has no name.
-    addAccount(script, 'passwd', `app:x:${uid}:${uid}::${sandboxHome}:/bin/sh`)
-    addAccount(script, 'group', `app:x:${uid}:`)
+    // The instance's own /var hides what the root has there. A volume keeps its place.
+    for (const { path, source, isDirectory } of hostPaths) {
+      if (!path.startsWith('/var/') || mountPoints.includes(path)) continue
+      for (const step of stepsTo(path).slice(0, isDirectory ? undefined : -1)) makeStep(step)
+      if (!isDirectory) script.must('mknodat', AT_FDCWD, path, S_IFREG | 0o644, 0)
+      attach(source, path, MOUNT_ATTR_RDONLY)
+    }
     for (const [target, source] of Object.entries(tools)) attach(source, target, MOUNT_ATTR_RDONLY)
     if ('copy' in project) attach(project.copy, '/fn', 0)
     else {
@@ -87,16 +95,11 @@ export function sandboxMounts(files: SandboxFiles): Mounts {
     }
     for (const { path, source } of volumes) {
       const target = resolve('/fn', path)
-      for (const step of stepsTo(target)) {
-        script
-          .maybe('mkdirat', AT_FDCWD, step, 0o755)
-          .maybe('fchownat', AT_FDCWD, step, uid, uid, AT_SYMLINK_NOFOLLOW)
-      }
+      for (const step of stepsTo(target)) makeStep(step)
       attach(source, target, 0)
     }
   }
-  const mountPoints = volumes.flatMap(({ path }) => (path.startsWith('/') ? stepsTo(path) : []))
-  return { cloneFlags: 0, mountPoints, add }
+  return { cloneFlags: 0, mountPoints, home: sandboxHome, add }
 }
 
 /**
@@ -110,9 +113,9 @@ export function overlayMounts(
 ): Mounts {
   const add = (script: Script) => {
     const [uid, gid] = ownIds()
-    addWrite(script, '/proc/self/setgroups', 'deny')
-    addWrite(script, '/proc/self/uid_map', `${uid} ${uid} 1`)
-    addWrite(script, '/proc/self/gid_map', `${gid} ${gid} 1`)
+    script.writeFile('/proc/self/setgroups', 'deny')
+    script.writeFile('/proc/self/uid_map', `${uid} ${uid} 1`)
+    script.writeFile('/proc/self/gid_map', `${gid} ${gid} 1`)
     if (layers.length === 0) return addHostVolumes(script, dir, volumes)
     // Without `volatile`, the instance's exit would flush the whole file system.
     addOverlay(script, layers, dir, join(dir, 'app'), 'userxattr,volatile')
@@ -137,22 +140,6 @@ function addOverlay(
   const writable = `upperdir=${quote(dir)}/upper,workdir=${quote(dir)}/work`
   const options = `lowerdir=${layers.map(quote).join(':')},${writable},${more}`
   script.must('mount', 'overlay', target, 'overlay', MS_NOSUID | MS_NODEV, options)
-}
-
-/** Puts a line before those of the host's file. */
-function addAccount(script: Script, name: 'passwd' | 'group', line: string): void {
-  const [path, copy] = [join('/etc', name), join(scratchDir, name)]
-  if (!existsSync(path)) return
-  addWrite(script, copy, `${line}\n${readFileSync(path, 'utf8')}`)
-  script.maybe('mount', copy, path, 0, MS_BIND, 0)
-}
-
-/** A script cannot use results, so the file is opened as descriptor 0, which is replaced later. */
-function addWrite(script: Script, path: string, text: string): Script {
-  return script
-    .maybe('close', 0)
-    .must('openat', AT_FDCWD, path, O_WRONLY | O_CREAT, 0o644)
-    .must('write', 0, text, Buffer.byteLength(text))
 }
 
 /** A user namespace for an idmapped mount, in which fnd's files appear to belong to `uid`. */

@@ -9,6 +9,7 @@ test('a host that refuses new processes disables spare runtimes without a crash'
   const reports: string[] = []
   const spares = new Spares({
     count: 2,
+    filesStamp: () => '',
     start: () => {
       tries += 1
       throw new SyscallError('clone', -11)
@@ -29,7 +30,7 @@ test('spares follow the memory of the functions that claim them', async () => {
       released: new Promise(() => undefined),
       stop: async () => undefined,
     }) as unknown as SandboxedProcess
-  const spares = new Spares({ count: 2, start, onGivenUp: () => undefined })
+  const spares = new Spares({ count: 2, start, filesStamp: () => '', onGivenUp: () => undefined })
   await until(() => spares.count === 2)
   expect(spares.claim(600)).toBeUndefined()
   await until(() => spares.count === 2)

@@ -25,7 +25,8 @@ import {
 } from '../../../linux/constants.ts'
 import { SyscallError } from '../../../linux/errors.ts'
 import { reap, Script, syscall } from '../../../linux/syscall.ts'
-import { etcPaths } from '../etc.ts'
+import { accountFiles, accountsDir } from './accounts.ts'
+import { type SharedPath, systemDirs } from './shared-paths.ts'
 
 /** `struct mount_attr`: set, clear, propagation, userns. */
 const attrOf = (set: number, propagation = 0, usersFd = 0): BigUint64Array =>
@@ -33,7 +34,6 @@ const attrOf = (set: number, propagation = 0, usersFd = 0): BigUint64Array =>
 const readOnlyAttr = attrOf(MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID)
 const noDevAttr = attrOf(MOUNT_ATTR_NODEV)
 
-export const systemDirs = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/libx32', '/nix']
 const localTimePath = '/etc/localtime'
 const devices = ['null', 'zero', 'full', 'random', 'urandom', 'tty']
 const deviceLinks = [
@@ -85,6 +85,7 @@ export function openTemplate(
   options: SandboxOptions,
   oldRoot: OldRoot,
   mountPoints: readonly string[],
+  shared: readonly SharedPath[],
 ): number {
   mkdirSync(options.mountPoint, { recursive: true })
   const root = options.mountPoint
@@ -93,21 +94,27 @@ export function openTemplate(
     .must('umask', 0o22)
     .must('mount', 'none', '/', 0, MS_REC | MS_PRIVATE, 0)
     .must('mount', 'tmpfs', root, 'tmpfs', MS_NOSUID, 'mode=0755,size=1m,nr_inodes=4096')
-  for (const dir of ['etc', 'dev', 'proc', 'tmp', 'fn', '.fnd']) {
+  for (const dir of ['etc', 'dev', 'proc', 'tmp', 'fn', '.fnd', accountsDir]) {
     script.must('mkdirat', AT_FDCWD, join(root, dir), 0o755)
   }
   for (const path of mountPoints) {
     if (path.endsWith('/')) script.must('mkdirat', AT_FDCWD, join(root, path), 0o755)
     else script.must('mknodat', AT_FDCWD, join(root, path), S_IFREG | 0o644, 0)
   }
+  for (const name of accountFiles) {
+    script.must('symlinkat', join(accountsDir, name), AT_FDCWD, join(root, 'etc', name))
+  }
+  const ownPaths = [...mountPoints, ...accountFiles.map(name => `etc/${name}`)]
   for (const dir of systemDirs) addSystemDir(script, root, dir)
-  for (const path of etcPaths().filter(one => !mountPoints.includes(one.slice(1)))) {
+  for (const { path, source } of shared) {
+    // An instance's own file or volume takes the place of the host's.
+    if (ownPaths.some(one => resolve('/', one) === path)) continue
     const names = path.split('/')
-    for (let end = 3; end < names.length; end++) {
+    for (let end = 2; end < names.length; end++) {
       script.maybe('mkdirat', AT_FDCWD, join(root, ...names.slice(0, end)), 0o755)
     }
     const zoneFile = path === localTimePath ? linkedZoneFile() : undefined
-    if (zoneFile === undefined) addBind(script, realpathSync(path), join(root, path))
+    if (zoneFile === undefined) addBind(script, source, join(root, path))
     else script.must('symlinkat', zoneFile, AT_FDCWD, join(root, path))
   }
   addBind(script, options.fndPath, join(root, '.fnd/fnd'))
