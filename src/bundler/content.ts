@@ -8,6 +8,7 @@ import type { BundleContent } from './bundle.ts'
 import type { LeftOutReason } from './directory/rules.ts'
 import type { NativeOptions } from './native/misfits.ts'
 import { type Overrides, withOverrides } from './overrides.ts'
+import { unreadPm2Text } from './pm2.ts'
 import {
   asksForFunction,
   decideMode,
@@ -61,6 +62,7 @@ export async function buildBundleContent(
     const content = withOverrides({ ...site, ...guessed, notes }, options)
     return withDockerIgnore(join(path, mode.dir), content)
   }
+  const unreadPm2 = unreadPm2Text(path, mode, facts)
   let content: BundleContent
   if (mode.kind === 'service' && facts !== undefined) {
     if (facts.procfileError !== undefined) throw new CliError('usage', facts.procfileError)
@@ -68,13 +70,19 @@ export async function buildBundleContent(
     const config = configOf(options)
     content = bundleService(path, mode, facts, { ...options, envFiles, config })
   } else {
-    content = withoutFiles(await bundleFunction(path, options), file => envFiles.includes(file))
+    // The entry file may be named only in pm2's configuration.
+    const traced = await bundleFunction(path, options).catch(cause => {
+      if (unreadPm2 === undefined || !(cause instanceof CliError)) throw cause
+      throw cause.with({ hint: [cause.hint ?? [], unreadPm2].flat().join('; ') })
+    })
+    content = withoutFiles(traced, file => envFiles.includes(file))
     content = leaveOut(content, 'backup of fnd, or its key', isBackupOrItsKey)
   }
   const isDetected = mode.kind === 'function' && facts !== undefined && !asksForFunction(options)
   const notes = [
     ...(facts === undefined ? [] : [describeMode(mode)]),
     ...(facts !== undefined && isDetected ? ignoredByFunction(facts) : []),
+    ...(unreadPm2 === undefined ? [] : [`warning: ${unreadPm2}`]),
     ...(content.notes ?? []),
   ]
   const detected = isDetected && { modeReason: mode.reason }

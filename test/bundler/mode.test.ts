@@ -241,6 +241,34 @@ test.each<[Files, RegExp]>([
   expect(notes.filter(note => note.includes('does not read')).join()).toMatch(warning)
 })
 
+const ecosystem = { 'ecosystem.config.js': "module.exports = { apps: [{ script: 'index.js' }] }" }
+const pm2NoteOf = ({ notes = [] }: { notes?: readonly string[] | undefined }) =>
+  notes.filter(note => note.includes("pm2's")).join()
+
+test.each<[Files, RegExp]>([
+  [{ ...ecosystem, ...starts('node index.js') }, /^warning: .* ecosystem\.config\.js; .*Procfile/],
+  [ecosystem, /ecosystem\.config\.js/],
+  [{ 'ecosystem.prod.config.cjs': '', 'pm2.json': '' }, /config\.cjs and pm2\.json;/],
+  [{ 'ecosystem.yml': '' }, /ecosystem\.yml/],
+  [{ 'ecosystems.js': '', 'ecosystem.md': '' }, /^$/],
+  [{ ...ecosystem, ...starts('pm2-runtime start ecosystem.config.js') }, /^$/],
+  [{ ...ecosystem, ...starts('pm2-runtime index.js'), Procfile: 'web: npm start' }, /^$/],
+  [{ ...ecosystem, ...starts('pm2 start'), Procfile: 'web: node index.js' }, /ecosystem/],
+])("the deploy names pm2's configuration unless pm2 runs: %j", async (files, warning) => {
+  expect(pm2NoteOf(await bundle({ ...server, ...files }))).toMatch(warning)
+})
+
+test("pm2's configuration is named for a file that it starts, and without an entry", async () => {
+  const dir = tree({ ...ecosystem, ...server, 'other.js': handler['index.js'] })
+  expect(pm2NoteOf(await buildBundleContent(join(dir, 'index.js'), {}))).toContain('ecosystem')
+  expect(pm2NoteOf(await buildBundleContent(join(dir, 'other.js'), {}))).toBe('')
+  await expect(
+    bundle({ ...ecosystem, ...pkg({}), 'bin/a.js': '', 'b.js': '' }),
+  ).rejects.toMatchObject({
+    hint: expect.stringContaining("fnd does not read pm2's ecosystem.config.js"),
+  })
+})
+
 const page = { 'index.html': '<script src="./main.js"></script><script src=/src/main.ts></script>' }
 const vite = {
   ...page,
