@@ -1,5 +1,4 @@
 /** The memory quota of an app, and how much of it the app's functions need. Pure. */
-import { mebibyte, parseSize } from '../base/parse/size.ts'
 import type { App } from './objects.ts'
 import { mebibytes } from './setting-types.ts'
 
@@ -17,7 +16,7 @@ export const quotaSyntax = 'a size of at least 1 MiB, such as 512MiB or 2g, or "
 /** Converts a flag or YAML field to the annotation's value; undefined if it is invalid. */
 export function parseQuota(text: string): number | '' | undefined {
   if (text === '') return ''
-  const mb = parseSize(text.replace(/[mgt]i?$/i, '$&b'), mebibyte)
+  const mb = memoryQuotaType.parse(text)
   return memoryQuotaType.check(mb) === undefined ? mb : undefined
 }
 

@@ -24,15 +24,6 @@ export function parseSetting(setting: Setting, text: string): unknown {
   return text === '' && !isApiField(setting) ? '' : setting.type.parse(text)
 }
 
-/** Says what to write instead of a text that `parseSetting` refuses. */
-export function expectedSyntax({ type }: Setting, text: string): string {
-  // Docker writes 512M, and Kubernetes 512Mi.
-  const [, count, prefix] = /^([\d.]+) ?([kmgt])i?$/i.exec(text) ?? []
-  const size = `${count}${prefix?.toUpperCase()}iB`
-  const isSize = type.placeholder === 'size' && type.parse(size) !== undefined
-  return isSize ? `${type.syntax}; write ${size}` : type.syntax
-}
-
 /** Puts the default into words, for the help and the manual. `show` formats a value. */
 export function describeDefault(
   setting: Setting,

@@ -80,8 +80,7 @@ test.each([
   ['annotations: { a: .inf }', /:2: annotations.a is no number/],
   ['annotations: &a { b: *a }', /:2: an alias is inside its anchor/],
   ['specVersion: 0.35.0\nruntime: node', /Knative/],
-  ['memory: 512M', /:2: memory .*write 512MiB$/],
-  ['memory: 1Gi', /:2: memory .*write 1GiB$/],
+  ['memory: 512k', /:2: memory .*a whole number of MiB/],
 ])('%j is refused', (text, message) => {
   expect(() => func(text)).toThrow(message)
 })

@@ -35,7 +35,7 @@ test('only the edited limits are sent, in the units of the API', () => {
 test.each([
   ['memory', ''],
   ['memory', '0'],
-  ['memory', '1g'],
+  ['memory', '1x'],
   ['cpus', '.'],
   ['concurrency', '1.5'],
 ])('%s cannot be %j', (flag, text) => {

@@ -2,12 +2,7 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { flagSettings, functionSettings } from '../../model/function-settings.ts'
 import type { Setting } from '../../model/setting.ts'
-import {
-  describeDefault,
-  expectedSyntax,
-  parseSetting,
-  toApiSettings,
-} from '../../model/setting-texts.ts'
+import { describeDefault, parseSetting, toApiSettings } from '../../model/setting-texts.ts'
 import type { FnFields } from '../../wire/objects.ts'
 import { lazyEnvFile } from '../env-file.ts'
 import { overriddenKeys, spacedNameWarnings, unprotectedWarnings } from './input-warnings.ts'
@@ -63,8 +58,7 @@ function optionsOf(setting: Setting): Option[] {
 function parseFlag(setting: Setting, text: string): unknown {
   const { min } = setting.type
   const value = parseSetting(setting, text)
-  if (value === undefined)
-    throw new InvalidArgumentError(`Expected ${expectedSyntax(setting, text)}.`)
+  if (value === undefined) throw new InvalidArgumentError(`Expected ${setting.type.syntax}.`)
   if (typeof value === 'number' && min !== undefined && value < min) {
     throw new InvalidArgumentError(`The minimum is ${min}.`)
   }

@@ -6,7 +6,7 @@ import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import { isApiField } from '../../model/function-settings.ts'
 import { placeOf, protectionAskedBy } from '../../model/protective.ts'
 import type { Setting, StoredValue } from '../../model/setting.ts'
-import { expectedSyntax, parseSetting } from '../../model/setting-texts.ts'
+import { parseSetting } from '../../model/setting-texts.ts'
 import { readTextFile } from '../env-file.ts'
 import { Removal } from './stages.ts'
 import { adviceForField } from './unknown-fields.ts'
@@ -123,7 +123,7 @@ export function setting<S extends Setting>(row: S): Reader<StoredValue<S>> {
   return yaml => {
     // IronFunctions wrote the timeouts in func.json as nanoseconds.
     const given = isTimeout ? text(yaml).replace(/^(\d+)0{9}$/, '$1') : text(yaml)
-    const value = parseSetting(row, given) ?? fail(yaml, `must be ${expectedSyntax(row, given)}`)
+    const value = parseSetting(row, given) ?? fail(yaml, `must be ${row.type.syntax}`)
     return value as StoredValue<S>
   }
 }
