@@ -22,6 +22,8 @@ export const moduleEnv = { ...programEnv, NODE_ENV: 'production', BUN_BE_BUN: '1
 /** Bun's environment while it starts; the function's own replaces it. */
 export const runtimeEnv = {
   BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0',
+  // By default only 256 calls of `fetch` wait for a response, and the others are not sent yet.
+  BUN_CONFIG_MAX_HTTP_REQUESTS: '65535',
   // Selects the JSX transform; a function's own variable is set too late for that.
   NODE_ENV: 'production',
   // One thread per core of a large host would use up much of the limit on processes.
