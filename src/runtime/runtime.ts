@@ -2,6 +2,7 @@
 
 import { join } from 'node:path'
 import type { Manifest } from '../model/manifests/manifest.ts'
+import { isDecodedByFetch } from './fixes/decoded.ts'
 import { globalDispatcher } from './fixes/dispatcher/choice.ts'
 import { installFixes } from './fixes/install.ts'
 import { bundledPreload, preloadName } from './fixes/names.ts'
@@ -32,7 +33,10 @@ function installFetch(interceptor: ServerInterceptor): void {
     // The option `unix` would bypass a dispatcher, which may be a guard against local addresses.
     const unix = globalDispatcher() === undefined ? interceptor.socketOfUrl(input) : undefined
     const response = await fetch(input, unix === undefined ? init : { unix, ...init })
-    if (response.headers.has('content-encoding') && init?.decompress !== false) {
+    const encoding = response.headers.get('content-encoding')
+    if (encoding === null || init?.decompress === false) return response
+    const method = init?.method ?? (input instanceof Request ? input.method : 'GET')
+    if (isDecodedByFetch(encoding, method)) {
       response.headers.delete('content-encoding')
       response.headers.delete('content-length')
     }

@@ -1,4 +1,5 @@
 import { honourDispatchers } from './dispatcher/install.ts'
+import { completeFetchResults } from './fetch-results.ts'
 import { isFirst } from './once.ts'
 
 /**
@@ -8,4 +9,5 @@ import { isFirst } from './once.ts'
 export function installFixes(): void {
   if (!isFirst('fixes')) return
   honourDispatchers()
+  completeFetchResults()
 }
