@@ -10,7 +10,7 @@ export type LineCopy = (line: NewLine) => void
 /** What the log needs to know of an instance or another process. */
 export type OutputSource = LogSource &
   LineOrigin &
-  Partial<Pick<FnSpec, 'image' | 'volume' | 'isService'>>
+  Partial<Pick<FnSpec, 'image' | 'volume' | 'isService' | 'service'>>
 
 export const recordSeparator = 0x1e
 const unitSeparator = 0x1f
@@ -51,6 +51,8 @@ export class InstanceOutput {
   /** The paths of its volume. Undefined for an image, which may bring its own /data or /app. */
   mounted: readonly string[] | undefined
   hintedCallId: string | undefined
+  /** Its JavaScript runs on the embedded runtime, and its log has not yet pointed to Node. */
+  mayHintAtNode = false
   readonly stdout: StreamState
   readonly stderr: StreamState
   /** Ids of the running calls, oldest first. */
@@ -97,9 +99,10 @@ export class InstanceOutput {
     this.stderr = state('stderr')
   }
 
-  describeAs({ process, version, isService = false }: OutputSource): void {
+  describeAs({ process, version, isService = false, image, service }: OutputSource): void {
     this.origin = { process, version }
     this.isService = isService
+    this.mayHintAtNode = image?.startsWith('bundle:') === true && service?.runtime !== 'node'
   }
 
   lineOf(callId: string, stream: Stream, timeMs: number, bytes: Uint8Array): NewLine {

@@ -20,6 +20,7 @@ import type { OutputSink } from '../../exec/driver.ts'
 import { withoutPreloadFrames } from '../../exec/service/frames.ts'
 import type { Exceptions } from '../exceptions/exceptions.ts'
 import { volumeHintFor } from '../exceptions/refused-write.ts'
+import { isLoggedError, nodeHintFor } from '../exceptions/runtime-gaps.ts'
 import type { NewLine } from './block.ts'
 import { Followers } from './follow.ts'
 import {
@@ -280,6 +281,15 @@ export class CallOutput implements OutputSink {
     const kept = withoutPreloadFrames(text)
     if (kept !== undefined) this.#keep(instance, state, kept)
     if (state.stream === 'stderr') this.#hintAtVolume(instance, state, text)
+    if (instance.mayHintAtNode) this.#hintAtNode(instance, state, text)
+  }
+
+  #hintAtNode(instance: InstanceOutput, state: StreamState, line: Uint8Array): void {
+    if (state.stream === 'stdout' && !isLoggedError(line)) return
+    const hint = nodeHintFor(decoder.decode(line.subarray(0, scannedLengthMax)))
+    if (hint === undefined) return
+    instance.mayHintAtNode = false
+    this.#keep(instance, state, encoder.encode(hint))
   }
 
   #hintAtVolume(instance: InstanceOutput, state: StreamState, line: Uint8Array): void {
