@@ -40,7 +40,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   'api/projects': ['long/projects', 'docker/projects', 'manual/staging'],
   backup: ['cluster/restore-faults', 'manual/recovery', 'restore-released', 'faults/data'],
   base: ['system/injection/', 'faults/containment'],
-  bundler: ['long/forms', 'long/platforms', 'shared/zoo'],
+  bundler: ['system/node/samples', 'long/forms', 'long/platforms', 'shared/zoo'],
   cli: ['system/cli/', 'system/client.', 'manual/commands', 'system/guide', 'faults/daily'],
   'cli/compose': ['system/compose/', 'shared/compose', 'faults/compose', 'faults/meaning'],
   'cli/deploy': ['docker/builds', 'docker/deploy-image', 'compose/overlaps', 'faults/deploys'],
@@ -59,7 +59,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   keys: ['access/rotation'],
   lb: ['chaos/calls', 'long/balancer-model', 'long/herd', 'faults/scaling'],
   linux: ['system/linux/', 'system/network/'],
-  logs: ['faults/everyday', 'manual/disk'],
+  logs: ['system/node/addons', 'faults/everyday', 'manual/disk'],
   metrics: ['service/alerts', 'service/dashboard'],
   model: ['upgrade/new-client', 'upgrade/next-version', 'compose/reference'],
   network: ['system/network/', 'docker/direct-path', 'docker/any-port', 'faults/apart'],
@@ -71,7 +71,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   raft: ['shared/raft', 'long/sim', 'chaos/faults'],
   redis: ['system/redis/', 'shared/redis/', 'chaos/redis', 'upgrade/hidden-rows'],
   rollout: ['cluster/rollouts', 'system/groups/', 'faults/deploys'],
-  runtime: ['long/forms', 'functions/languages', 'shared/apps'],
+  runtime: ['system/node/', 'long/forms', 'functions/languages', 'shared/apps'],
   status: ['cluster/status', 'upgrade/status-versions'],
   store: ['system/store/', 'long/sim', 'long/store-crash', 'cluster/full-disk', 'cluster/recover'],
   systemd: ['system/service/'],
@@ -104,10 +104,11 @@ export const sandboxedFiles = new RegExp(
 
 /**
  * Chromium aborts its requests whenever another test adds a network interface, and the apps of the
- * recipes must not reach the internet. The recipe for a domain boots a machine without a network.
+ * recipes and the Node samples must not reach the internet. The recipe for a domain boots a
+ * machine without a network.
  */
 export const ownNetworkFiles =
-  /^test\/system\/(tools\/|compose\/|console\/|clients\/|recipes\/(?!domain))/
+  /^test\/system\/(tools\/|node\/|compose\/|console\/|clients\/|recipes\/(?!domain))/
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
 export const unbatchedFiles: readonly string[] = [
