@@ -1,7 +1,7 @@
 /** A sample of the simulation. test/system/long/sim.test.ts runs many more seeds. */
 import { expect, test } from 'bun:test'
 import { settingVersions } from '../../src/model/settings.ts'
-import { ownCommandVersion } from '../../src/store/state/codec.ts'
+import { versionOfKind } from '../../src/store/state/codec.ts'
 import { allCommands } from '../store/sample.ts'
 import { newestSetting, versionOfText } from './control/oracle.ts'
 import { runSeed } from './run-seed.ts'
@@ -31,7 +31,11 @@ test('a clock that stops advancing is reported, and does not hang the run', () =
 })
 
 test('the simulated clients use the newest command version, so the upgrade gate is tested', () => {
-  expect(Math.max(...Object.values(versionOfText))).toBe(ownCommandVersion)
+  // Simulated bundles have no content, so a version that adds only a manifest field does not count.
+  const kinds = allCommands.map(({ type }) => type).filter(type => type !== 'cluster.note')
+  const newestKind = Math.max(...kinds.map(versionOfKind))
+  const newest = Math.max(newestKind, newestSetting.since)
+  expect(Math.max(...Object.values(versionOfText))).toBe(newest)
   // The codec refuses a new kind of command by itself, so only a setting depends on the gate.
   expect(newestSetting.since).toBe(Math.max(...Object.values(settingVersions.fn)))
 })

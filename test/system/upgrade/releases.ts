@@ -49,6 +49,7 @@ export const recentReleases: readonly Release[] = [
   { commit: '2d20a8e', commandVersion: 8 },
   { commit: 'b939a12', commandVersion: 9 },
   { commit: 'a25ffae', commandVersion: 10 },
+  { commit: 'd661c39', commandVersion: 11 },
 ]
 
 /** From the oldest to the latest. */
