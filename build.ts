@@ -24,6 +24,7 @@ import type { BunPlugin } from 'bun'
 import manifest from './package.json' with { type: 'json' }
 import { bundleConsole } from './src/api/console/bundle.ts'
 import { preloadSource } from './src/runtime/fixes/source.ts'
+import { nodeSources } from './src/runtime/on-node/source.ts'
 import type { EmbeddedLibrary } from './src/store/disk/lmdb-addon.ts'
 
 const root = import.meta.dir
@@ -222,6 +223,8 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
     ...(!isClient && {
       'src/runtime/source.ts': `const text = ${JSON.stringify(await bundled(runtimeMain))}
         export const runtimeSource = async () => text`,
+      'src/runtime/on-node/source.ts': `export const nodeSources = async () =>
+        (${JSON.stringify(await nodeSources())})`,
       'src/exec/service/package-manager/source.ts': `export const packageManagerSource =
         ${JSON.stringify(await bundled('src/exec/service/package-manager/main.ts'))}`,
       'src/redis/replication/thread-source.ts': `export const executorThreadUrl =

@@ -10,8 +10,8 @@
 import { lstatSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import type { RuntimeJob } from '../src/runtime/main.ts'
 import { runtimeSource } from '../src/runtime/source.ts'
+import type { RuntimeJob } from '../src/runtime/start.ts'
 import {
   printFigures,
   quantile,

@@ -71,7 +71,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   raft: ['shared/raft', 'long/sim', 'chaos/faults'],
   redis: ['system/redis/', 'shared/redis/', 'chaos/redis', 'upgrade/hidden-rows'],
   rollout: ['cluster/rollouts', 'system/groups/', 'faults/deploys'],
-  runtime: ['system/node/', 'long/forms', 'functions/languages', 'shared/apps'],
+  runtime: ['system/on-node/', 'system/node/', 'long/forms', 'functions/languages', 'shared/apps'],
   status: ['cluster/status', 'upgrade/status-versions'],
   store: ['system/store/', 'long/sim', 'long/store-crash', 'cluster/full-disk', 'cluster/recover'],
   systemd: ['system/service/'],

@@ -5,8 +5,11 @@ const lengthMax = 200
 export const scannedLengthMax = 1024
 
 /** The first line that is not blank, without colours and control characters. */
-export function exceptionLine(text: string): string | undefined {
-  const start = Bun.stripANSI(text.slice(0, scannedLengthMax)).trim()
+export function exceptionLine(
+  text: string,
+  stripAnsi: (text: string) => string = Bun.stripANSI,
+): string | undefined {
+  const start = stripAnsi(text.slice(0, scannedLengthMax)).trim()
   // Messages of validators and ORMs often begin with a line break, or are indented JSON.
   const isOpening = /^(?:\w+:)?[ [{]*[\r\n]/.test(start)
   const first = isOpening ? start : (start.split(/[\r\n]/, 1)[0] ?? '')

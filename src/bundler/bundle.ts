@@ -17,6 +17,7 @@ import { preloadSource } from '../runtime/fixes/source.ts'
 import { filesIn, isDataDir } from './files.ts'
 import { findLauncher, launchOf } from './launch.ts'
 import { checkAddons } from './native/v8.ts'
+import { nodeSupportOf } from './on-node/support.ts'
 import {
   commonRoot,
   isBelow,
@@ -98,6 +99,10 @@ export interface ModuleOptions {
   /** The directory that is being deployed; all of its files are included. */
   readonly dir?: string
   readonly patch?: boolean
+  /** Whether the manifest may let the function run on the host's Node. */
+  readonly supportsNode?: boolean
+  /** The function is set to run there. */
+  readonly isForNode?: boolean
 }
 
 /** Bundles a JavaScript or TypeScript module with everything that it needs at run time. */
@@ -140,6 +145,8 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
   ]
   const worker = [wranglerOf(project)].find(one => one?.file === entry)
   const env = { ...npmEnvOf(project, traced), ...script?.env, ...worker?.env }
+  const roots = [entry, ...(start ? [start.file] : []), ...traced.preloads]
+  const node = options.supportsNode ? nodeSupportOf(project, roots, traced) : undefined
   const manifest: Manifest = {
     version: 1,
     kind: 'module',
@@ -153,8 +160,13 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
     ...(script && !start && script.args.length > 0 ? { args: script.args } : {}),
     ...launchOf(entry, traced, worker !== undefined),
     ...requestUseOf(entry, traced),
+    ...(node && { node }),
   }
-  const notes = [...notesOf(project, traced, rest?.left ?? []), ...checkAddons(traced)]
+  const isOnNode = options.isForNode === true && node !== undefined && node.lacks === undefined
+  const notes = [
+    ...notesOf(project, traced, rest?.left ?? []),
+    ...(isOnNode ? [] : checkAddons(traced)),
+  ]
   if (manifest.clustered)
     notes.push("each instance runs as a worker of node:cluster; the primary's code does not run")
   if (!isWhole && (isServed || traced.withDynamicReads.size > 0)) {
@@ -163,17 +175,23 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
         'deploy its directory, or add them with --include',
     )
   }
-  if (script?.ignored.length) {
-    notes.push(
-      `ignored in the start script: ${script.ignored.join(', ')}; ` +
-        'set variables with --config, and passwords with fnd secrets set',
-    )
-  }
-  if (worker?.unsupported.length)
-    notes.push(`unsupported wrangler settings were ignored: ${worker.unsupported.join(', ')}`)
+  notes.push(...ignoredSettingsNotes(script?.ignored ?? [], worker?.unsupported ?? []))
   const code = traced.own.get(entry) ?? ''
   const schedules = declaredSchedules({ dir: project, entry: { file: entry, code } })
   return { manifest, files, links, inputs: [...tracedFiles.keys()], schedules, notes }
+}
+
+function ignoredSettingsNotes(ofScript: readonly string[], ofWrangler: readonly string[]) {
+  const notes: string[] = []
+  if (ofScript.length > 0) {
+    notes.push(
+      `ignored in the start script: ${ofScript.join(', ')}; ` +
+        'set variables with --config, and passwords with fnd secrets set',
+    )
+  }
+  if (ofWrangler.length > 0)
+    notes.push(`unsupported wrangler settings were ignored: ${ofWrangler.join(', ')}`)
+  return notes
 }
 
 /** The runtime of 0.8.0 has no preload of its own, and runs this copy. */

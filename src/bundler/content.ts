@@ -33,6 +33,9 @@ export interface CodeOptions extends ModeOptions, Overrides, NativeOptions, Rule
   /** Whether the server runs web services; asked only if the code could be a function too. */
   readonly hasServices?: () => Promise<boolean>
   readonly hasSites?: () => Promise<boolean>
+  readonly hasFunctionsOnNode?: () => Promise<boolean>
+  /** The function is set to run on the host's Node. */
+  readonly isForNode?: boolean
 }
 
 /** The config that the flags of a deploy set. */
@@ -158,5 +161,6 @@ async function bundleFunction(path: string, options: CodeOptions): Promise<Bundl
       hint: 'to deploy an executable, or a script in another language, add --exec',
     })
   }
-  return bundleModule(entry, { ...options, ...(isDir && { dir: path }) })
+  const supportsNode = (await options.hasFunctionsOnNode?.()) !== false
+  return bundleModule(entry, { ...options, supportsNode, ...(isDir && { dir: path }) })
 }

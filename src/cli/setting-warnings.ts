@@ -3,6 +3,7 @@ import { CliError } from '../base/cli-error.ts'
 import { nearNames } from '../base/near.ts'
 import { functionSettings, ineffectiveSettings } from '../model/function-settings.ts'
 import type { BundleManifest } from '../model/manifests/manifest.ts'
+import { whyNotOnNode } from '../model/manifests/on-node.ts'
 import { annotationKeyOf, type FnFacts } from '../model/setting.ts'
 import { isHttpUrl } from '../model/setting-types.ts'
 import type { FndClient } from './client.ts'
@@ -55,7 +56,8 @@ function codeFacts(manifest: BundleManifest | undefined): Omit<FnFacts, 'annotat
   if (manifest.kind === 'service') {
     return { kind: 'service', processTypes: Object.keys(manifest.processes) }
   }
-  return { kind: manifest.writable ? 'directory' : 'function', processTypes: [] }
+  const kind = manifest.writable ? 'directory' : 'function'
+  return { kind, processTypes: [], whyNotOnNode: whyNotOnNode(manifest) }
 }
 
 function factsOf(manifest: BundleManifest | undefined, values: ShownAnnotations): FnFacts {

@@ -1,4 +1,4 @@
-/** Runs the trial start of a web service on a node whose runtime fits it. */
+/** Runs the trial start of code on a node whose runtime fits it. */
 
 import { FndError, isErrorCode } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
@@ -9,9 +9,12 @@ import { postponeTrial, type Trial, type TryStart } from '../exec/instances/tria
 import type { ExecParts } from '../exec/parts.ts'
 import { functionSettings } from '../model/function-settings.ts'
 import { containerRuntime, imageServiceOf } from '../model/images/service.ts'
+import { nodeRangeOf } from '../model/manifests/on-node.ts'
 import { appShape, type Fn } from '../model/objects.ts'
+import { runtimeRemoval } from '../model/services/runtime.ts'
 import { isStartFailure } from '../model/services/start-failure.ts'
 import { readSettings } from '../model/setting.ts'
+import { patchedFn } from '../store/state/kinds/fns.ts'
 import { isPlannedFn } from '../store/state/kinds/secrets.ts'
 import { shareDaemons } from './image-nodes.ts'
 import { inBody, inHead, nothing } from './link/formats.ts'
@@ -29,6 +32,8 @@ export interface Trials {
    * needs neither. Rejects if no node has its Node.
    */
   nodesFor(spec: FnSpec): Promise<readonly number[] | undefined>
+  /** The version of Node on each connected node; undefined for one without. */
+  nodeVersions(): Promise<(string | undefined)[]>
 }
 
 /** Nodes of earlier releases know `servesHttp` as `isApp`, so that name stays between nodes. */
@@ -76,22 +81,7 @@ export function openTrials(
   exec: ExecParts & { readonly tryStart: TryStart },
 ): Trials {
   const { nodeId: selfId, replicator } = cluster
-  const ownVersion = async () => (await exec.driver.hostNode.find())?.version ?? null
-  const gatherVersions = nodeVersionMethod.share(cluster, ownVersion)
-  const versions = async () =>
-    (await gatherVersions()).responses.map(({ node, value }) => ({
-      node,
-      value: value ?? undefined,
-    }))
-  const nodesWithNode = async (range: string | undefined) => {
-    const all = await versions()
-    const fitting = all.filter(({ value }) => fitsNode(value, range)).map(({ node }) => node)
-    if (fitting.length > 0) return fitting
-    throw noNodeError(
-      range,
-      all.map(({ value }) => value),
-    )
-  }
+  const { versions, nodeVersions, nodesWithNode } = shareNodeVersions(cluster, exec)
   const nodesWithDaemon = shareDaemons(cluster, exec)
   const nodesFor: Trials['nodesFor'] = async ({ nodeRange, architecture }) => {
     if (architecture !== undefined) return nodesWithDaemon(architecture)
@@ -104,6 +94,18 @@ export function openTrials(
     const outcome = await tryAt(node, app, fn)
     if ('trial' in outcome) return trialOf(outcome)
     throw new FndError(outcome.code, { detail: outcome.detail })
+  }
+  const tryFunctionOnNode = async (range: string, ...args: Parameters<TryStart>) => {
+    const all = await versions()
+    const fitting = all.find(({ value }) => fitsNode(value, range))
+    if (fitting !== undefined) return trialOf(await tryAt(fitting.node, ...args))
+    // Without a fitting Node, a change leaves the function on the embedded runtime, or is refused.
+    const [app, fn, ...rest] = args
+    const embedded = { ...fn, ...patchedFn(fn, { annotations: runtimeRemoval }) }
+    return exec.tryStart(app, embedded, ...rest).catch(async error => {
+      const hasFailed = error instanceof FndError && error.code === 'init-failed'
+      throw hasFailed ? noNodeError(range, await nodeVersions()) : error
+    })
   }
   const manifestOf = async (fn: Fn) => {
     const hash = /^bundle:(.*)/.exec(fn.image)?.[1]
@@ -134,6 +136,8 @@ export function openTrials(
     const manifest = await manifestOf(fn)
     if (manifest?.kind === 'static') return { servesHttp: true }
     if (manifest === undefined) return tryFunctionImage(app, fn)
+    const range = nodeRangeOf(fn, manifest)
+    if (range !== undefined) return tryFunctionOnNode(range, app, fn, hosts, siblings)
     if (manifest.kind !== 'service') return exec.tryStart(app, fn, hosts, siblings)
     const spec = exec.specs.of({ app, fn })
     const [node = selfId] = (await nodesFor(spec)) ?? []
@@ -147,13 +151,33 @@ export function openTrials(
     const runtimes = await runtimesOf(fn, true)
     return 'node' in runtimes ? runtimes.node : undefined
   }
-  return { tryStart, withRuntimes, nodeToTry, nodesFor }
+  return { tryStart, withRuntimes, nodeToTry, nodesFor, nodeVersions }
+}
+
+/** Tells other nodes this one's version of Node, and returns the functions that ask for theirs. */
+function shareNodeVersions(cluster: ClusterParts, exec: ExecParts) {
+  const ownVersion = async () => (await exec.driver.hostNode.find())?.version ?? null
+  const gatherVersions = nodeVersionMethod.share(cluster, ownVersion)
+  const versions = async () =>
+    (await gatherVersions()).responses.map(({ node, value }) => ({
+      node,
+      value: value ?? undefined,
+    }))
+  const nodeVersions = async () => (await versions()).map(({ value }) => value)
+  const nodesWithNode = async (range: string | undefined) => {
+    const all = await versions()
+    const fitting = all.filter(({ value }) => fitsNode(value, range)).map(({ node }) => node)
+    if (fitting.length > 0) return fitting
+    const found = all.map(({ value }) => value)
+    throw asServiceError(noNodeError(range, found))
+  }
+  return { versions, nodeVersions, nodesWithNode }
 }
 
 /** Serves the trial starts of other nodes, and returns a function that runs one on any node. */
 function shareTrials(
   { nodeId: selfId, peers, handlers }: ClusterParts,
-  exec: { readonly tryStart: TryStart },
+  exec: Pick<ExecParts, 'specs'> & { readonly tryStart: TryStart },
 ): (node: number, ...args: Parameters<TryStart>) => Promise<Outcome> {
   const tryHere = async (...args: Parameters<TryStart>): Promise<Outcome> => {
     try {
@@ -161,7 +185,9 @@ function shareTrials(
       return { trial: { isApp: servesHttp, ...rest } }
     } catch (error) {
       if (!(error instanceof FndError)) throw error
-      if (error.failure === undefined) throw asServiceError(error)
+      const [app, fn] = args
+      if (error.failure === undefined)
+        throw exec.specs.isService({ app, fn }) ? asServiceError(error) : error
       return { code: error.code, detail: error.detail ?? '', failure: error.failure }
     }
   }

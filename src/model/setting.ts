@@ -41,6 +41,8 @@ export interface FnFacts {
   readonly annotations: Annotations
   /** The process types of a web service. */
   readonly processTypes: readonly string[]
+  /** Why the code of a function cannot run on the host's Node. */
+  readonly whyNotOnNode?: string | undefined
 }
 
 /** The key of a row is the property under which the server reads the setting. */

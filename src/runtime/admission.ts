@@ -1,17 +1,21 @@
 /** Keeps calls that fnd has recalled from running, and hides tickets from the function. */
-import { closeSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
-import { Tickets, ticketHeader, ticketsFd } from './tickets.ts'
+import { type Tickets, ticketHeader } from './tickets.ts'
 
-let tickets: Tickets | undefined
+/** The runtime's side of `Tickets`. */
+export type RuntimeTickets = Pick<
+  Tickets,
+  'isChecked' | 'exitsOnSigterm' | 'countBackgroundTask' | 'take'
+>
 
-export function openTickets(): void {
-  tickets = new Tickets(ticketsFd)
-  closeSync(ticketsFd)
+let tickets: RuntimeTickets | undefined
+
+export function useTickets(opened: RuntimeTickets): void {
+  tickets = opened
 }
 
 /** Undefined where the host refuses shared memory. */
-export function sharedTickets(): Tickets | undefined {
+export function sharedTickets(): RuntimeTickets | undefined {
   return tickets
 }
 

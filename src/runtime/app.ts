@@ -1,4 +1,5 @@
 /** Recognises framework apps. The manifest says whether a project's own code does routing. */
+import { builtins } from '#builtins'
 
 /** Whether it is an app object or server options, whose URLs are relative to the mount path. */
 export function isApp(exported: Readonly<Record<string, unknown>>): boolean {
@@ -14,7 +15,7 @@ export function isWorker(exported: Readonly<Record<string, unknown>> | undefined
 
 /** An app's `fetch` on its own, or what an adapter makes of it: `req => app.fetch(req)`. */
 export function isAppFetch(call: unknown): boolean {
-  const text = Function.prototype.toString.call(call)
+  const text = builtins.sourceOf(call)
   if (!/^(?:async\s*)?(?:function\b[^(]*)?\(?req(?:uest)?\b/.test(text)) return false
   const isAdapter = /\.fetch\(req(?:uest)?[,)]|\bfetchRequestHandler\(/.test(text)
   return isAdapter || (isBoundToApp(call) && /\breq(?:uest)?\.method\b/.test(text))
@@ -22,7 +23,7 @@ export function isAppFetch(call: unknown): boolean {
 
 /** `fetch: app.fetch`, which is bound to its app in one way or the other. */
 export function isBoundToApp(call: unknown): boolean {
-  const text = Function.prototype.toString.call(call)
+  const text = builtins.sourceOf(call)
   const isArrow = /^(?:async\s*)?(?:\([^)]*\)|\w+)\s*=>/.test(text)
   return text.includes('[native code]') || (isArrow && /\bthis\b/.test(text))
 }

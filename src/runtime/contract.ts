@@ -1,9 +1,11 @@
 /** The function's side of Fn's http-stream contract: decodes requests and encodes responses. */
 
+import { builtins } from '#builtins'
 import { strictTextOf } from '../base/text.ts'
 import { connectionOptions } from '../http/headers.ts'
 import { splitAtMountPath } from '../http/mount-path.ts'
 import { type TraceHeaders, traceFrom } from '../http/trace-context.ts'
+import { responseIn } from './responses.ts'
 
 /** The values of the `fn-fdk-*` headers in every response of this runtime. */
 export interface FdkInfo {
@@ -77,10 +79,10 @@ function requestAt(request: Request, invokeUrl: string, ownUrl?: string): Reques
   if (!isTrigger(headers)) {
     const length = headers.get('content-length')
     if (length !== null && Number(length) <= shortBodyBytesMax) {
-      return new Request(ownUrl ?? invokeUrl, request)
+      return builtins.newRequest(ownUrl ?? invokeUrl, request)
     }
     const { body, signal } = request
-    return new Request(ownUrl ?? invokeUrl, { method: 'POST', headers, body, signal })
+    return builtins.newRequest(ownUrl ?? invokeUrl, { method: 'POST', headers, body, signal })
   }
   const method = headers.get('fn-http-method') ?? 'GET'
   const init: RequestInit = { method, headers: callerHeaders(headers), signal: request.signal }
@@ -88,7 +90,7 @@ function requestAt(request: Request, invokeUrl: string, ownUrl?: string): Reques
     (method === 'GET' || method === 'HEAD') && headers.get('content-length') === '0'
   if (!isBodiless) init.body = request.body
   const url = ownUrl ?? headers.get('fn-http-request-url') ?? invokeUrl
-  const own = new Request(url, init)
+  const own = builtins.newRequest(url, init)
   // `Request` escapes these in a query, which would break a signature over it.
   return /['"<>]/.test(url) ? Object.defineProperty(own, 'url', { value: url }) : own
 }
@@ -146,12 +148,13 @@ function renameInPlace(headers: Headers): boolean {
 
 /** Encodes a handler's return value, which need not be a `Response`. */
 export function encodeValue(value: unknown, status: number, headers: Headers, fdk: FdkInfo) {
-  if (value instanceof Response) {
+  const response = responseIn(value)
+  if (response !== undefined) {
     headers.forEach((text, name) => {
-      if (name === 'set-cookie') value.headers.append(name, text)
-      else value.headers.set(name, text)
+      if (name === 'set-cookie') response.headers.append(name, text)
+      else response.headers.set(name, text)
     })
-    return encodeResponse(value, fdk)
+    return encodeResponse(response, fdk)
   }
   const { body, type } = bodyFrom(value)
   if (type !== '' && !headers.has('content-type')) headers.set('content-type', type)

@@ -4,11 +4,13 @@
  */
 
 import type { RequestListener, Server } from 'node:http'
+import { builtins } from '#builtins'
 import type { Manifest } from '../model/manifests/manifest.ts'
 import { isApp, isAppFetch, isBoundToApp } from './app.ts'
 import { withOriginalUrl } from './caller.ts'
 import { Context } from './context.ts'
 import { callerRequest, encodeResponse, encodeValue, type FdkInfo, inputFrom } from './contract.ts'
+import type { Exports } from './engine.ts'
 import type { ServerForm } from './listen.ts'
 import { isRequestListener, withHelpers } from './node.ts'
 import {
@@ -28,6 +30,7 @@ import {
   takesEvent,
 } from './platforms/lambda.ts'
 import { serviceWorker } from './platforms/service-worker.ts'
+import { responseIn } from './responses.ts'
 import { eventCaller, methodsCaller, methodsOf, requestCaller } from './routes.ts'
 import { waitUntil } from './stopping.ts'
 
@@ -51,10 +54,8 @@ export interface FormDeps {
   readonly stamp: FdkInfo
   readonly manifest: Omit<Manifest, 'version'>
   /** Loads a package that the module's own code can load. */
-  readonly load: (name: string) => Promise<Record<string, unknown>>
+  readonly load: (name: string) => Promise<Exports>
 }
-
-type Exports = Readonly<Record<string, unknown>>
 
 /** Undefined for a module that exports nothing to call. */
 export async function formOf(module: Exports, deps: FormDeps): Promise<Form | undefined> {
@@ -81,7 +82,9 @@ export async function formOf(module: Exports, deps: FormDeps): Promise<Form | un
 /** A default export with `scheduled` or `queue`. */
 function workerWithoutFetch(module: Exports, { manifest }: FormDeps): WorkerHandlers | undefined {
   // Lambda handlers and servers export these names too, and CommonJS puts them in the default.
-  const named = eventNames.filter(name => name in module).map(name => String(module[name]))
+  const named = eventNames
+    .filter(name => name in module)
+    .map(name => (typeof module[name] === 'function' ? builtins.sourceOf(module[name]) : ''))
   const isForWorker = (code: string) => /^[^(]*\(_?(?:controller|batch|\w+, _?env)\b/.test(code)
   if (manifest.platform !== 'cloudflare' && !named.every(isForWorker)) return undefined
   if (manifest.start !== undefined) return undefined
@@ -146,7 +149,9 @@ function onlyApp({ default: _, ...named }: Exports): unknown {
 
 function isWebHandler(call: unknown): call is Method {
   if (typeof call !== 'function' || isRequestListener(call)) return false
-  return /^[^(]*\(_?req.*\b(?:new Response|Response\.(?:json|redirect))\(/s.test(String(call))
+  return /^[^(]*\(_?req.*\b(?:new Response|Response\.(?:json|redirect))\(/s.test(
+    builtins.sourceOf(call),
+  )
 }
 
 function lambdaForm(handler: LambdaHandler, { env, stamp }: FormDeps): HandlerForm {
@@ -172,7 +177,8 @@ async function formOfExport(exported: unknown, deps: FormDeps): Promise<Form | u
   if (app.prototype instanceof WorkerEntrypoint && 'fetch' in app.prototype) {
     return workerForm(handlersOf(app), deps, 'mounted')
   }
-  if (typeof exported !== 'function' || /^class\b/.test(String(exported))) return undefined
+  if (typeof exported !== 'function' || /^class\b/.test(builtins.sourceOf(exported)))
+    return undefined
   const call = exported as (...args: unknown[]) => unknown
   if (isRequestListener(call)) return { listener: withHelpers(call) }
   return isAppFetch(call) ? appForm(call, deps) : functionForm(call, deps)
@@ -278,10 +284,10 @@ async function hasField(request: Request, fields: RegExp): Promise<boolean> {
 }
 
 function invokeUrlOf(env: FormDeps['env']): string {
-  const origin = /^https?:/.test(env.FND_URL ?? '')
-    ? URL.parse(env.FND_URL ?? '')?.origin
-    : undefined
-  return `${origin ?? 'http://localhost'}/invoke/${env.FN_FN_ID ?? ''}`
+  const url = env.FND_URL ?? ''
+  const origin =
+    /^https?:/.test(url) && URL.canParse(url) ? new URL(url).origin : 'http://localhost'
+  return `${origin}/invoke/${env.FN_FN_ID ?? ''}`
 }
 
 /** fnd's own form: the handler gets the parsed input and a context. */
@@ -331,7 +337,8 @@ const executionContext = {
 }
 
 function requireResponse(value: unknown): Response {
-  if (value instanceof Response) return value
+  const response = responseIn(value)
+  if (response !== undefined) return response
   throw new TypeError('fetch must return a Response')
 }
 
@@ -341,7 +348,7 @@ function appForm(fetch: Method, { env, manifest }: FormDeps): Form {
   const settings = { ...env }
   const handle: Handle = request => {
     const value = call(withOriginalUrl(request), settings, executionContext)
-    return value instanceof Response ? value : Promise.resolve(value).then(requireResponse)
+    return responseIn(value) ?? Promise.resolve(value).then(requireResponse)
   }
   return { handle, kind: 'plain' }
 }

@@ -7,6 +7,7 @@
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, existsSync, linkSync, symlinkSync } from 'node:fs'
 import type { RequestListener, Server, ServerResponse } from 'node:http'
+import type { ListenOptions } from 'node:net'
 import { dirname, join } from 'node:path'
 import { admits, admitsNode, recalledResponse } from './admission.ts'
 import { peerOf, withOriginalUrl } from './caller.ts'
@@ -21,6 +22,8 @@ export interface InterceptorOptions {
   readonly calls: AsyncLocalStorage<string>
   /** Called when a call has finished. */
   readonly onCallFinished: (callId: string) => void
+  /** Called before a server of `node:http` or `node:https` listens. */
+  readonly adaptServer: (server: Server) => void
 }
 
 /** An exported server: a Node server or request listener, or a function that makes it listen. */
@@ -31,7 +34,11 @@ type Options = Record<string, unknown>
 
 export class ServerInterceptor {
   readonly #options: InterceptorOptions
-  readonly #begun = Promise.withResolvers<void>()
+  #resolveBegun: (() => void) | undefined
+  /** Settles when a server listens. */
+  readonly begun = new Promise<void>(resolve => {
+    this.#resolveBegun = resolve
+  })
   #hasBegun = false
   #isIgnoring = false
   #hasHttp = false
@@ -44,11 +51,6 @@ export class ServerInterceptor {
 
   constructor(options: InterceptorOptions) {
     this.#options = options
-  }
-
-  /** Settles when a server listens. */
-  get begun(): Promise<void> {
-    return this.#begun.promise
   }
 
   get hasBegun(): boolean {
@@ -69,7 +71,7 @@ export class ServerInterceptor {
   #begin(path: string): void {
     if (path !== this.#first) return
     this.#hasBegun = true
-    this.#begun.resolve()
+    this.#resolveBegun?.()
   }
 
   /** Publishes to fnd the server on `$PORT`, or else the first one. */
@@ -144,10 +146,7 @@ export class ServerInterceptor {
       const port = portOf(args)
       if (port === undefined || port === 0) return listen.apply(this, args)
       const callback = args.find(one => typeof one === 'function')
-      dropTls(this)
-      return interceptor.#listen(this, port, (path: string) =>
-        listen.call(this, { path }, callback),
-      )
+      return interceptor.#listen(this, port, options => listen.call(this, options, callback))
     } as typeof prototype.listen
   }
 
@@ -160,7 +159,7 @@ export class ServerInterceptor {
     const exported = form.listener
     const { createServer } = this.#loadHttp()
     const server = typeof exported === 'function' ? createServer(exported) : exported
-    this.#listen(server, Number(process.env.PORT ?? 0), path => server.listen({ path }))
+    this.#listen(server, Number(process.env.PORT ?? 0), options => server.listen(options))
     return this.begun
   }
 
@@ -171,9 +170,10 @@ export class ServerInterceptor {
     return http
   }
 
-  #listen(server: Server, port: number, listen: (path: string) => Server): Server {
+  #listen(server: Server, port: number, listen: (options: ListenOptions) => Server): Server {
     const path = this.#allocateSocket(port)
-    const { calls, onCallFinished } = this.#options
+    const { calls, onCallFinished, adaptServer } = this.#options
+    adaptServer(server)
     const emit = server.emit.bind(server) as (event: string, ...args: unknown[]) => boolean
     server.emit = (event: string, ...args: unknown[]) => {
       if (event !== 'request' && event !== 'upgrade') return emit(event, ...args)
@@ -196,7 +196,8 @@ export class ServerInterceptor {
       chmodSync(path, 0o666)
       this.#begin(path)
     })
-    return listen(path)
+    // Otherwise a worker of `node:cluster` would ask its primary for the socket.
+    return listen({ path, exclusive: true })
   }
 
   #allocateSocket(port: number): string {
@@ -231,12 +232,6 @@ export class ServerInterceptor {
     if (![Object.prototype, null].includes(Object.getPrototypeOf(route))) return route
     return Object.fromEntries(Object.entries(route).map(([name, one]) => [name, this.#wrap(one)]))
   }
-}
-
-/** fnd terminates TLS and calls in plain HTTP. Bun keeps a server's certificate under a symbol. */
-function dropTls(server: Server): void {
-  const key = Object.getOwnPropertySymbols(server).find(one => one.description === 'tls')
-  if (key !== undefined) Reflect.set(server, key, null)
 }
 
 function requestIP({ headers }: Request): Bun.SocketAddress | null {

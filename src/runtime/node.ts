@@ -1,19 +1,18 @@
 /** Node handlers, `(request, response)`, with the helpers that Vercel and Google add to both. */
 
+import { readFile } from 'node:fs'
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { join } from 'node:path'
+import { builtins } from '#builtins'
+import type { CookieInit } from './builtins.ts'
 import { textOrBytesOf } from './contract.ts'
 
 type Call = (...args: unknown[]) => unknown
 
-function textOf(call: unknown): string {
-  return Function.prototype.toString.call(call)
-}
-
 /** The names of the first two parameters, as far as they are plain names. */
 function parametersOf(call: unknown): readonly (string | undefined)[] {
   const pattern = /^(?:async\s+)?(?:function\b[^(]*|\w+\s*)?\(\s*([\w$]+|\{[^()]*\})\s*,\s*([\w$]+)/
-  const [, first, second] = pattern.exec(textOf(call)) ?? []
+  const [, first, second] = pattern.exec(builtins.sourceOf(call)) ?? []
   return [first, second]
 }
 
@@ -24,12 +23,12 @@ export function isRequestListener(call: unknown): call is Call {
   if (second === undefined) return false
   if (/^_?(?:res|resp|response|reply|rsp)\d*$/i.test(second)) return true
   const uses = String.raw`\b${second.replaceAll('$', '\\$')}\.(?:end|send|json|status|writeHead)\(`
-  return new RegExp(uses).test(textOf(call))
+  return new RegExp(uses).test(builtins.sourceOf(call))
 }
 
 /** Whether the handler expects a parsed body. `maybe`: it may wrap another handler that does. */
 function wantsBody(call: Call): 'yes' | 'no' | 'maybe' {
-  const text = textOf(call)
+  const text = builtins.sourceOf(call)
   if (/\.(?:on|pipe|setEncoding)\(|\bfor await\b/.test(text)) return 'no'
   return /\b(?:body|rawBody)\b/.test(text) ? 'yes' : 'maybe'
 }
@@ -91,7 +90,7 @@ function addResponseHelpers(plain: ServerResponse): void {
     return response
   }
   response.type = type =>
-    response.set('content-type', type.includes('/') ? type : Bun.file(`file.${type}`).type)
+    response.set('content-type', type.includes('/') ? type : builtins.mediaTypeOf(`file.${type}`))
   response.sendStatus = code => response.status(code).end()
   response.json = value => {
     if (!response.hasHeader('content-type')) {
@@ -115,13 +114,13 @@ function addResponseHelpers(plain: ServerResponse): void {
   }
 }
 
-type CookieOptions = Omit<Bun.CookieInit, 'name' | 'value'>
+type CookieOptions = Omit<CookieInit, 'name' | 'value'>
 
 /** Google's handlers are written for Express. */
 function addExpressHelpers(response: HelperResponse): void {
   const cookie = (name: string, value: string, { maxAge, ...options }: CookieOptions = {}) => {
     const age = maxAge === undefined ? {} : { maxAge: Math.floor(maxAge / 1000) }
-    const line = new Bun.Cookie(name, String(value), { ...options, ...age }).toString()
+    const line = builtins.cookieLine({ ...options, ...age, name, value: String(value) })
     return response.appendHeader('set-cookie', line)
   }
   Object.assign(response, {
@@ -132,12 +131,22 @@ function addExpressHelpers(response: HelperResponse): void {
     cookie,
     clearCookie: (name: string, given?: CookieOptions) => cookie(name, '', { ...given, maxAge: 0 }),
     async sendFile(path: string, { root = '' } = {}) {
-      const file = Bun.file(join(root, path))
       if (path.split('/').includes('..')) return response.sendStatus(403)
-      if (!(await file.exists())) return response.sendStatus(404)
-      if (!response.hasHeader('content-type')) response.type(file.type)
-      return response.end(await file.bytes())
+      const content = await readIfFile(join(root, path))
+      if (content === undefined) return response.sendStatus(404)
+      if (!response.hasHeader('content-type')) response.type(builtins.mediaTypeOf(path))
+      return response.end(content)
     },
+  })
+}
+
+function readIfFile(path: string): Promise<Buffer | undefined> {
+  return new Promise((resolve, reject) => {
+    readFile(path, (error, content) => {
+      if (error === null) resolve(content)
+      else if (/^E(?:NOENT|NOTDIR|ISDIR|NAMETOOLONG)$/.test(error.code ?? '')) resolve(undefined)
+      else reject(error)
+    })
   })
 }
 
@@ -169,7 +178,7 @@ function addRequestHelpers(request: IncomingMessage): void {
   lazily('protocol', () => originalUrl().protocol.slice(0, -1))
   lazily('hostname', () => originalUrl().hostname)
   lazily('cookies', () => {
-    return Object.fromEntries(new Bun.CookieMap(request.headers.cookie ?? ''))
+    return Object.fromEntries(builtins.cookieJar(request.headers.cookie ?? ''))
   })
 }
 

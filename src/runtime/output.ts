@@ -6,6 +6,7 @@
 
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { writeSync } from 'node:fs'
+import { builtins } from '#builtins'
 import { nameDefaultFrames, withoutFramesOf } from './thrown.ts'
 
 const partBytesMax = 64 * 1024
@@ -21,8 +22,7 @@ export class CallOutput {
   }
 
   write(fd: 1 | 2, given: string): void {
-    // The runtime is bundled into one file.
-    const text = nameDefaultFrames(withoutFramesOf(import.meta.path, given))
+    const text = nameDefaultFrames(withoutFramesOf(builtins.ownFile, given))
     const callId = this.#calls.getStore() ?? ''
     const key = `${fd}${callId}`
     const waiting = parts.get(key)
@@ -56,8 +56,8 @@ export class CallOutput {
     }
   }
 
-  /** Intercepts `console` and the standard streams. */
-  install(): void {
+  /** Unlike Node's console, Bun's does not write to the standard streams. */
+  interceptBunConsole(): void {
     const { format } = require('node:util') as typeof import('node:util')
     const print =
       (fd: 1 | 2) =>
@@ -74,6 +74,9 @@ export class CallOutput {
     console.table = (...args: unknown[]) => {
       this.write(1, Bun.inspect.table(...(args as [object])))
     }
+  }
+
+  interceptStreams(): void {
     this.#wrap('stdout', 1)
     this.#wrap('stderr', 2)
   }
@@ -116,7 +119,7 @@ function writeLines(fd: 1 | 2, callId: string, text: string): void {
     } catch (cause) {
       // A function may have made the descriptor non-blocking; backpressure still applies.
       if ((cause as NodeJS.ErrnoException).code !== 'EAGAIN') throw cause
-      Bun.sleepSync(1)
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)
     }
   }
 }

@@ -1,6 +1,9 @@
 /** Handlers named after methods (`GET`, `POST` …), as in Next.js, SvelteKit and Astro. */
 
+import { builtins } from '#builtins'
+import type { CookieInit, CookieJar } from './builtins.ts'
 import { peerOf } from './caller.ts'
+import { redirectResponse, responseIn } from './responses.ts'
 import { waitUntil } from './stopping.ts'
 
 const names = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'] as const
@@ -42,7 +45,7 @@ export function eventCaller(handler: Handler): Handler {
 
 /** Adapts a default export that takes the request. Netlify passes a context instead of `env`. */
 export function requestCaller(call: (...args: unknown[]) => unknown): typeof call {
-  const text = String(call)
+  const text = builtins.sourceOf(call)
   if (/^[^(]*\([\w$]+,\s*(?:(?:context|ctx)\b|\{[^}]*\b(?:params|ip|geo|cookies)\b)/.test(text)) {
     return eventCaller(event => call((event as { request: Request }).request, event))
   }
@@ -77,7 +80,7 @@ export function methodsCaller(methods: Methods, entry: string): (...args: unknow
 /** SvelteKit and Astro hand over one object instead of the request. */
 function takesEvent(handler: Handler): boolean {
   if (pagesHandlers.has(handler)) return true
-  const text = Function.prototype.toString.call(handler)
+  const text = builtins.sourceOf(handler)
   if (/^[^(]*\(\s*(?:event|context|ctx)\d*\s*\)/.test(text)) return true
   const [, parts = ''] = /^[^(]*\(\s*\{([^}]*)\}/.exec(text) ?? []
   return /\b(?:request|url|params|cookies|locals|platform|setHeaders|redirect)\b|Address/.test(
@@ -115,12 +118,13 @@ async function callWithEvent(
     setHeaders: (more: object) => void Object.assign(headers, more),
     clientAddress,
     getClientAddress: () => clientAddress,
-    redirect: Response.redirect,
+    redirect: redirectResponse,
   }
-  const response = await Promise.try(handler, event, undefined).catch(thrownResponse)
+  const result = await (async () => handler(event, undefined))().catch(thrownResponse)
+  const response = responseIn(result)
   const cookies = jar.toSetCookieHeaders()
   const more = Object.entries(headers)
-  if (!(response instanceof Response) || cookies.length + more.length === 0) return response
+  if (response === undefined || cookies.length + more.length === 0) return response ?? result
   // The handler may give the same response to other callers.
   const own = response.body === null ? response.clone() : response
   for (const [name, value] of more) own.headers.set(name, value)
@@ -134,18 +138,18 @@ function thrownResponse(thrown: unknown): Response {
   if (!/^(?:Redirect|HttpError)$/.test(thrown?.constructor.name ?? '') || thrown instanceof Error) {
     throw thrown
   }
-  return location ? Response.redirect(location, status) : Response.json(body, { status })
+  return location ? redirectResponse(location, status) : Response.json(body, { status })
 }
 
-function jarOf({ headers }: Request): Bun.CookieMap {
-  return new Bun.CookieMap(headers.get('cookie') ?? '')
+function jarOf({ headers }: Request): CookieJar {
+  return builtins.cookieJar(headers.get('cookie') ?? '')
 }
 
 /** SvelteKit's `cookies`. They are `Secure` only over HTTPS, where a browser would keep them. */
-function cookiesOf(jar: Bun.CookieMap, url: URL) {
+function cookiesOf(jar: CookieJar, url: URL) {
   const defaults = { httpOnly: true, secure: url.protocol === 'https:' }
   // Netlify and Next.js also take the whole cookie as one object.
-  const set = (name: string | Bun.CookieInit, value: unknown, options?: object) =>
+  const set = (name: string | CookieInit, value: unknown, options?: object) =>
     jar.set(
       typeof name === 'string' ? { ...defaults, ...options, name, value: String(value) } : name,
     )
@@ -156,7 +160,7 @@ function cookiesOf(jar: Bun.CookieMap, url: URL) {
     set,
     delete: (name: string, options?: object) => set(name, '', { ...options, maxAge: 0 }),
     serialize: (name: string, value: string, options?: object) =>
-      String(new Bun.Cookie(name, value, { ...defaults, ...options })),
+      builtins.cookieLine({ ...defaults, ...options, name, value }),
   }
 }
 

@@ -5,8 +5,8 @@ export function runtimeSource(): Promise<string> {
   return scriptOf(new URL('./main.ts', import.meta.url))
 }
 
-export async function scriptOf(main: URL): Promise<string> {
-  const built = await Bun.build({ entrypoints: [main.pathname], target: 'bun' })
+export async function scriptOf(main: URL, target: 'bun' | 'node' = 'bun'): Promise<string> {
+  const built = await Bun.build({ entrypoints: [main.pathname], target })
   const [artifact] = built.outputs
   assert(artifact !== undefined, 'a build without errors has one output')
   return artifact.text()

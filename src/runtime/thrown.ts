@@ -1,10 +1,11 @@
 /** Presents what a function threw. */
+import { builtins } from '#builtins'
 import { exceptionLine } from '../base/exception-line.ts'
 
 /** One line for any value, even one that cannot be converted to a string. */
 export function describeThrown(value: unknown): string {
   try {
-    return exceptionLine(textOf(value)) ?? 'an empty string was thrown'
+    return exceptionLine(textOf(value), builtins.stripAnsi) ?? 'an empty string was thrown'
   } catch {
     return 'a value that cannot be printed was thrown'
   }

@@ -9,7 +9,8 @@
 export const ticketHeader = 'fnd-ticket'
 const slots = 1023
 /** The words that follow the slots. */
-const [checkedAt, backgroundAt, exitsAt] = [slots, slots + 1, slots + 2]
+const checkedAt = slots
+export const [backgroundAt, exitsAt] = [slots + 1, slots + 2]
 export const ticketsBytes = 4 * (exitsAt + 1)
 /** The descriptor by which a runtime inherits the memory. */
 export const ticketsFd = 3

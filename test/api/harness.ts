@@ -253,7 +253,13 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     fnOfCall: () => undefined,
     routes: store.routes,
     rules: rulesWith(
-      { ...common, bundles: store.bundles, secrets, isSandboxed: () => false },
+      {
+        ...common,
+        bundles: store.bundles,
+        secrets,
+        isSandboxed: () => false,
+        nodeVersions: async () => [],
+      },
       store,
     ),
     rollouts: noRollouts,

@@ -15,11 +15,16 @@ const installScript = `
 export async function condaProgram(
   name: 'actionlint' | 'rclone' | 'redis-server' | 'restic',
 ): Promise<string> {
-  const dir = `${cache}/conda-${name}`
+  return `${await condaBinDir(name)}/${name}`
+}
+
+/** `spec` is the name of a package, with or without a version as in `nodejs=20`. */
+export async function condaBinDir(spec: string): Promise<string> {
+  const dir = `${cache}/conda-${spec.replace('=', '-')}`
   if (!existsSync(`${dir}/installed`)) {
-    if (Bun.which('micromamba') === null) throw new Error(`install micromamba, to get ${name}`)
+    if (Bun.which('micromamba') === null) throw new Error(`install micromamba, to get ${spec}`)
     mkdirSync(cache, { recursive: true })
-    await $`flock -o ${dir}.lock sh -ec ${installScript} sh ${dir} ${name}`
+    await $`flock -o ${dir}.lock sh -ec ${installScript} sh ${dir} ${spec}`
   }
-  return `${dir}/bin/${name}`
+  return `${dir}/bin`
 }

@@ -60,8 +60,8 @@ export interface AdminRequestDeps extends Owners, Stored {
 
 /** The rules for changes. The methods throw `FndError` to refuse a change. */
 export interface Rules {
-  /** Adds the settings that the server derives from the state after the command. */
-  complete(command: Command, all: readonly Transition[]): Command
+  /** Applies the settings that the server derives from the resulting state and from its nodes. */
+  complete(command: Command, all: readonly Transition[]): Promise<[Command, Notice[]]>
   checkLimits(all: readonly Transition[]): void
   /** `review` includes this check of the ports that the change publishes. */
   checkPorts(all: readonly Transition[], author: Pick<AdminRequest, 'sees'>): Promise<void>
@@ -236,7 +236,7 @@ export class AdminRequest {
   async propose(asked: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
     const { state, rules } = this.#deps
     const ageMs = this.deployAgeMs()
-    const given = rules.complete(asked, this.#permitted(asked))
+    const [given, completions] = await rules.complete(asked, this.#permitted(asked))
     const transitions = this.#permitted(given)
     const [notices, added] = await rules.review(transitions, this)
     const restarts = this.#checkRestarts(transitions)
@@ -265,7 +265,7 @@ export class AdminRequest {
     if (!outcome.ok) return outcome
     const overlaps = stepsIn(command).flatMap(step => overlapWarnings(state, step, ageMs))
     const isLasting = ({ message }: Notice) => lasting.some(one => one.message === message)
-    this.#notices.push(...notices.filter(isLasting), ...restarts, ...overlaps)
+    this.#notices.push(...completions, ...notices.filter(isLasting), ...restarts, ...overlaps)
     // The outcome of a batch has no object, but the caller expects the function that it updated.
     if (added.length === 0 || !('id' in given)) return outcome
     return { ok: true, object: state.fn(String(given.id)) ?? null }

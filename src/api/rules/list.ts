@@ -16,6 +16,7 @@ import {
   unknownImageVolumes,
   withVolumeLayouts,
 } from './named-volumes.ts'
+import { runsOnNode, withAvailableRuntimes } from './node-runtime.ts'
 import { declaredOrder, runsOneCommand } from './order.ts'
 import { reachablePrimary } from './primary-check.ts'
 import { checkPortClaims, type PortFacts, publishableService } from './published-ports.ts'
@@ -29,7 +30,7 @@ import { rolledBackPort } from './visitors.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
 
 /** Rules that apply even before a trial start has shown whether an image is a service. */
-const limits: readonly Rule[] = [fitsProcess, fitsQuota]
+const limits: readonly Rule[] = [fitsProcess, fitsQuota, runsOnNode]
 
 const rules: readonly Rule[] = [
   ...limits,
@@ -67,7 +68,8 @@ export function rulesWith(
 ): Rules {
   const restartsOf: Rules['restartsOf'] = all => all.flatMap(one => databaseRestarts(one, facts))
   return {
-    complete: (command, all) => withVolumeLayouts(command, all, facts),
+    complete: (command, all) =>
+      withAvailableRuntimes(withVolumeLayouts(command, all, facts), all, facts),
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
     checkPorts: (all, author) => checkPortClaims(all, ports, author),
     restartsOf,

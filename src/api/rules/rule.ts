@@ -14,6 +14,8 @@ export interface Facts extends Pick<EnvironmentDeps, 'bundles'> {
   readonly secrets: Pick<SecretBox, 'open'>
   /** In the sandbox, what a service writes is in memory. */
   readonly isSandboxed: () => boolean
+  /** Asks each connected node for its version of Node, which is undefined if it has none. */
+  readonly nodeVersions: () => Promise<(string | undefined)[]>
 }
 
 /** Returns notices for the author of the change, or throws `FndError` to refuse it. */

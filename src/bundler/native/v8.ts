@@ -1,4 +1,4 @@
-/** Detects native addons that fnd cannot load: those built for V8 instead of Node-API. */
+/** Detects the addons that the embedded runtime cannot load: those for V8 instead of Node-API. */
 import { readFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
@@ -14,13 +14,13 @@ export function checkAddons({ files, own }: Traced): readonly string[] {
   )
   return incompatible.map(([dir]) => {
     const name = packageNameOf(`${dir}/`) ?? relative(process.cwd(), dir)
-    const problem = `${name} has a native addon for V8; fnd loads only those for Node-API`
+    const problem = `${name} has a native addon for V8; the embedded runtime loads only those for Node-API`
     const file = own.keys().find(path => alwaysImports(own.get(path) ?? '', name))
     if (file === undefined) return `${problem}, so code that uses it will fail`
     const hint =
       name === 'better-sqlite3'
-        ? 'install better-sqlite3@13 or later, or use node:sqlite'
-        : 'upgrade to a version that uses Node-API, or run the code on Node with --exec or an image'
+        ? 'pass --runtime node, install better-sqlite3@13 or later, or use node:sqlite'
+        : 'pass --runtime node, or upgrade to a version that uses Node-API'
     throw new CliError('failed', `${relative(process.cwd(), file)}: ${problem}`, { hint })
   })
 }

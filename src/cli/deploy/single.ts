@@ -6,6 +6,7 @@ import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, configOf } from '../../bundler/content.ts'
 import { ofAppJson } from '../../bundler/schedules.ts'
 import { sourceHashKey } from '../../model/images/stored-image.ts'
+import { isSetToNode } from '../../model/services/runtime.ts'
 import { storedImages } from '../../store/bundles/features.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { type Existing, findExisting } from '../objects.ts'
@@ -90,7 +91,9 @@ async function fromFiles(
 ): Promise<BuiltFn> {
   const { client, terminal } = session
   const { app, name } = options
-  const content = await buildBundleContent(path, options)
+  const existing = await findExisting(client, options)
+  const isForNode = isSetToNode(fnFieldsFrom(options).annotations, existing.fn?.annotations)
+  const content = await buildBundleContent(path, { ...options, isForNode })
   for (const note of content.notes ?? []) terminal.note(note)
   const isSite = content.manifest.kind === 'static'
   if (isSite && /^(dist|build|out|public|_site)\/\1$/.test(`${app}/${name}`)) {
@@ -98,7 +101,6 @@ async function fromFiles(
       `warning: the ${name} of another project would replace this site; name it with --app`,
     )
   }
-  const existing = await findExisting(client, options)
   await hintAtRedis(session, { app, name, config: configOf(options) }, existing, path)
   const source = await checkConflicts(client, existing, sourceOf(path), flags)
   const annotation = { ...options.annotation, [sourceKey]: source }

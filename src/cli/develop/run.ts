@@ -6,13 +6,14 @@ import { shellWord } from '../../base/shell-word.ts'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, configOf } from '../../bundler/content.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
+import { isSetToNode } from '../../model/services/runtime.ts'
 import type { QueryOf } from '../../wire/client.ts'
 import { bodyFrom } from '../body.ts'
 import { type CallOptions, headerLine, invoke } from '../calls/call.ts'
 import { addCodeOptions } from '../deploy/flags/code-options.ts'
 import { namesOf } from '../deploy/flags/names.ts'
 import type { Deployed } from '../deploy/types.ts'
-import { addFnOptions } from '../flags/function-options.ts'
+import { addFnOptions, fnFieldsFrom } from '../flags/function-options.ts'
 import type { FnOptions } from '../flags/options.ts'
 import { runPointer } from '../foreign-commands.ts'
 import { withCallToken } from '../limits/callee.ts'
@@ -60,7 +61,7 @@ async function run(session: Session, path: string, options: RunOptions): Promise
       configOf(options),
     )
   // Bundle before starting the node, because most errors are in the source.
-  const content = await buildBundleContent(path, options).catch(error => {
+  const content = await bundle(path, options).catch(error => {
     // On Heroku, this is `run bash`.
     const isProgram = error instanceof CliError && /^[\w-]+$/.test(path) && !existsSync(path)
     throw isProgram ? error.with({ hint: runPointer }) : error
@@ -74,11 +75,16 @@ async function run(session: Session, path: string, options: RunOptions): Promise
     // Only a trial start shows whether the code has its own routes. A single call uses the id.
     const check = body === undefined || isApp
     const named = { ...settings, app: 'run', name, trigger: true, check }
-    const deploy = (bundle: BundleContent) => deployBundle(own, bundle, named)
+    const deploy = (code: BundleContent) => deployBundle(own, code, named)
     const deployed = await deploy(content)
     if (body !== undefined) await callOnce(own, deployed, body, options)
     else await serve(own, { path, content, deployed, deploy, closed }, options)
   })
+}
+
+function bundle(path: string, options: RunOptions): Promise<BundleContent> {
+  const isForNode = isSetToNode(fnFieldsFrom(options).annotations, undefined)
+  return buildBundleContent(path, { ...options, isForNode })
 }
 
 /** Code beside a project file still runs, but without the file's settings. */
@@ -140,7 +146,7 @@ async function serve(own: Session, served: ServedFunction, options: RunOptions):
       isFirst = false
       return served.content
     }
-    const content = await buildBundleContent(served.path, options)
+    const content = await bundle(served.path, options)
     await served.deploy(content)
     own.terminal.note('loaded')
     return content

@@ -12,7 +12,7 @@ import { statOf } from '../../bundler/trace/references.ts'
 import { isCode } from '../../bundler/trace/source.ts'
 import { sourceHashKey } from '../../model/images/stored-image.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
-import { runtimeSetting } from '../../model/services/runtime.ts'
+import { isSetToNode, runtimeSetting } from '../../model/services/runtime.ts'
 import {
   builtImageName,
   chooseDockerfile,
@@ -30,6 +30,7 @@ import { currentPinOf } from '../deploy/plan/current-pin.ts'
 import type { BuiltFn, DeployOptions } from '../deploy/types.ts'
 import { mayKeepBuild } from '../deploy/upload/kept-build.ts'
 import { watchedFiles } from '../deploy/watch.ts'
+import { fnFieldsFrom } from '../flags/function-options.ts'
 import type { Existing } from '../objects.ts'
 import type { Session } from '../session.ts'
 import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'
@@ -89,7 +90,7 @@ export async function buildFn(job: CodeJob): Promise<BuiltFn> {
     existing: job.existing,
     code,
     mountedFiles,
-    // Fn's `runtime` names a language. Only the code of a web service passes the setting on.
+    // Fn's `runtime` names a language. Only a bundle passes the setting on.
     annotations: { ...job.annotations, [runtimeSetting]: undefined, ...annotations },
     schedules: { declared: declared.filter(one => claim(job, one)), obstacle },
     sources: { inputs, files: [], ...tree },
@@ -262,16 +263,23 @@ async function fromFiles(job: CodeJob): Promise<FnCode> {
   // A route's `max_concurrency` is ignored for the format `default`, and must stay without effect.
   const limit = job.annotations[formatKey] === 'default' && { 'fnd.io/max-concurrency': '' }
   const format = job.annotations[formatKey] === undefined ? '' : 'http-stream'
-  const isService = content.manifest.kind === 'service'
-  const runtime = isService && { [runtimeSetting]: job.annotations[runtimeSetting] }
+  const { kind } = content.manifest
+  const runtime = kind === 'service' ? job.annotations[runtimeSetting] : functionRuntimeOf(job)
   const annotations = {
     [digestKey]: '',
     [sourceHashKey]: '',
     [formatKey]: format,
     ...limit,
-    ...runtime,
+    ...((kind === 'service' || kind === 'module') && { [runtimeSetting]: runtime }),
   }
   return { code: { content }, annotations }
+}
+
+/** In a function's YAML, `runtime: node` names Fn's language, and so does not ask for Node. */
+function functionRuntimeOf({ fn, options }: CodeJob): unknown {
+  const { runtime, annotations } = fn.fields
+  const ofFlags = fnFieldsFrom(options).annotations?.[runtimeSetting]
+  return ofFlags ?? (runtime === 'embedded' ? runtime : annotations?.[runtimeSetting])
 }
 
 /** A dry run installs nothing, so it must not report what the deploy will install as missing. */
@@ -292,8 +300,10 @@ async function bundleUnlessPending(job: CodeJob, path: string): Promise<BundleCo
 }
 
 async function bundleOf(job: CodeJob, path: string): Promise<BundleContent> {
-  const { fn, annotations } = job
-  const content = await buildBundleContent(path, codeOptionsOf(job, path))
+  const { fn, annotations, existing, options } = job
+  const stored = options.prune ? undefined : existing.fn?.annotations
+  const isForNode = isSetToNode({ [runtimeSetting]: functionRuntimeOf(job) }, stored)
+  const content = await buildBundleContent(path, { ...codeOptionsOf(job, path), isForNode })
   // Exclude project files and the directories of other functions.
   const own = realpathSync(path)
   const others = (fn.fields.code === undefined ? funcFilesIn(own) : [])

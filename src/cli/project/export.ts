@@ -18,6 +18,7 @@ import {
   type ScheduleFields,
   schedulePrefix,
 } from '../../model/schedules/schedule.ts'
+import { runtimeSetting } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { annotationKeyOf, fieldNameOf } from '../../model/setting.ts'
 import { parseSetting } from '../../model/setting-texts.ts'
@@ -94,7 +95,8 @@ async function exportApp(session: Session, app: WireApp, dir: string): Promise<W
   for (const fn of fns) {
     const own = dirOf(fn.name)
     const code = await exportCode(session, fn, own)
-    writeYaml(own, 'func.yaml', funcFileOf(fn, code, await listTriggers(client, app.id, fn.id)))
+    const triggers = await listTriggers(client, app.id, fn.id)
+    writeYaml(own, 'func.yaml', funcFileOf(fn, code, triggers, await isModuleAt(join(own, 'code'))))
     warnOfEncrypted(
       session,
       await listSecrets(client, { fn_id: fn.id }),
@@ -212,7 +214,17 @@ async function exportMountedFiles(
   )
 }
 
-function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]): object {
+async function isModuleAt(dir: string): Promise<boolean> {
+  const file = Bun.file(join(dir, 'fnd.json'))
+  return (await file.exists()) && parseManifest(await file.text()).kind === 'module'
+}
+
+function funcFileOf(
+  fn: WireFn,
+  code: object,
+  triggers: readonly WireTrigger[],
+  isModule: boolean,
+): object {
   const settings: Record<string, unknown> = {}
   const schedules: Record<string, unknown> = {}
   const annotations: Record<string, unknown> = {}
@@ -221,7 +233,8 @@ function funcFileOf(fn: WireFn, code: object, triggers: readonly WireTrigger[]):
     // A field is parsed as text, so a duration that the API stored as a number stays an annotation.
     const isField = setting !== undefined && parseSetting(setting, String(value)) === value
     const field = isField ? setting : structuredSettings.find(one => annotationKeyOf(one) === key)
-    if (field) settings[fieldNameOf(field)] = value
+    // For a function, the field `runtime` would name Fn's language.
+    if (field && !(isModule && key === runtimeSetting)) settings[fieldNameOf(field)] = value
     else if (isScheduleKey(key))
       schedules[key.slice(schedulePrefix.length)] = scheduleFieldsOf(value as ScheduleFields)
     else if (

@@ -1,8 +1,8 @@
-/** Finds the host's Node, for web services with the runtime `node`. */
+/** Finds the host's Node, for the functions and web services with the runtime `node`. */
 
 import { statSync } from 'node:fs'
 import { FndError } from '../../base/errors.ts'
-import { asServiceError } from '../instances/service-error.ts'
+import { rangeConjunction } from '../../model/manifests/on-node.ts'
 
 export interface NodeInstall {
   /** The executable itself, not a version manager's wrapper. */
@@ -16,7 +16,9 @@ const runMsMax = 10_000
 
 /** `range` is the project's `engines.node`. `version` is undefined on a host without Node. */
 export function fitsNode(version: string | undefined, range = '*'): boolean {
-  return version !== undefined && Bun.semver.satisfies(version.replace(/-.*/, ''), range)
+  const release = version?.replace(/-.*/, '')
+  if (release === undefined) return false
+  return range.split(rangeConjunction).every(one => Bun.semver.satisfies(release, one))
 }
 
 export class HostNode {
@@ -35,6 +37,13 @@ export class HostNode {
     if (found === undefined) this.#known = undefined
     this.#version = found?.version
     return found
+  }
+
+  /** The path of the executable. Rejects with `FndError` unless its version fits. */
+  async require(range: string | undefined): Promise<string> {
+    const node = await this.find()
+    if (node !== undefined && fitsNode(node.version, range)) return node.path
+    throw noNodeError(range, [node?.version])
   }
 
   /** The last known version, for load reports. A read refreshes it in the background when due. */
@@ -61,12 +70,18 @@ async function describe(command: string | null): Promise<NodeInstall | undefined
 }
 
 /** `versions` are those of the nodes that were considered. */
-export function noNodeError(range: string | undefined, versions: (string | undefined)[]): FndError {
+export function missingNodeText(
+  range: string | undefined,
+  versions: (string | undefined)[],
+): string {
   const found = [...new Set(versions.filter(Boolean))].join(', ') || 'none'
-  const reason = `it needs Node${range ? ` ${range}` : ''} on the server's PATH (found: ${found})`
-  const error = new FndError('init-failed', {
+  return `it needs Node${range ? ` ${range}` : ''} on the server's PATH (found: ${found})`
+}
+
+export function noNodeError(range: string | undefined, versions: (string | undefined)[]): FndError {
+  const reason = missingNodeText(range, versions)
+  return new FndError('init-failed', {
     detail: `${reason}; install it, or use --runtime embedded`,
     failure: { cause: 'no-runtime', reason, output: '' },
   })
-  return asServiceError(error)
 }

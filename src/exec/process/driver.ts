@@ -12,9 +12,10 @@ import { isSystemError } from '../../linux/errors.ts'
 import type { FilesManifest } from '../../model/images/mounted-files.ts'
 import type { ImageManifest } from '../../model/images/stored-image.ts'
 import type { Manifest } from '../../model/manifests/manifest.ts'
+import { nodeSupportIn } from '../../model/manifests/on-node.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
 import type { SiteManifest } from '../../model/manifests/site.ts'
-import type { RuntimeJob } from '../../runtime/main.ts'
+import type { RuntimeJob } from '../../runtime/start.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink, StartSpec } from '../driver.ts'
 import { removeTree } from '../files/remove-tree.ts'
 import { HostNode } from '../host/host-node.ts'
@@ -34,14 +35,14 @@ import {
   startEnvOf,
 } from './environment.ts'
 import { isolationOf } from './isolation.ts'
-import { bunHeapEnv, withHeapSizes } from './languages/heaps.ts'
-import { phpEnv } from './languages/php.ts'
-import { unbufferedEnv } from './languages/unbuffered.ts'
+import { bunHeapEnv } from './languages/heaps.ts'
 import { watchMemory } from './memory-watch.ts'
+import { type NodeLaunch, NodeLauncher } from './on-node.ts'
 import { type HostOptions, type OpenedHost, openHost } from './open-host.ts'
 import { pidsLimitOn } from './pids-limit.ts'
 import { mainThread } from './proc.ts'
 import { fitsSpare, openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
+import { programSpecOf } from './program-spec.ts'
 import { waitUntilReady } from './ready.ts'
 import { readIfRunning, SandboxedProcess } from './sandboxed-process.ts'
 import { Spares } from './spare.ts'
@@ -57,7 +58,10 @@ export interface RunnableBundle<
   readonly manifest: M
 }
 
-type FunctionBundle = RunnableBundle<Omit<Manifest, 'version'>>
+interface FunctionBundle extends RunnableBundle<Omit<Manifest, 'version'>> {
+  /** Set if the module runs on the host's Node. */
+  readonly onNode?: NodeLaunch | undefined
+}
 
 export interface RunnableBundles {
   get(hash: string): RunnableBundle | undefined
@@ -87,8 +91,6 @@ interface RuntimeOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owne
 
 const scheme = 'bundle:'
 const mib = 1024 * 1024
-/** Python's caches would count as damage where the bundle is not mounted read-only. */
-const noBytecode = { PYTHONDONTWRITEBYTECODE: '1' }
 
 export class ProcessDriver implements Driver {
   readonly name = 'process'
@@ -99,6 +101,7 @@ export class ProcessDriver implements Driver {
   readonly #refusals: OpenedHost['refusals']
   readonly #isolationHint: string
   readonly #spares: Spares
+  readonly #nodeLauncher: NodeLauncher
   readonly #processes = new Set<SandboxedProcess>()
   readonly #watch: PacedTimer | undefined
   /** Cgroups that are being created for programs. */
@@ -124,6 +127,12 @@ export class ProcessDriver implements Driver {
     this.#runDir = runDir
     this.#refusals = refusals
     this.#isolationHint = isolationHint
+    this.#nodeLauncher = new NodeLauncher({
+      hostNode: this.hostNode,
+      sandbox: host.sandbox,
+      runDir,
+      requestHeadBytesMax: options.requestHeadBytesMax ?? runtimeHeadBytes,
+    })
     this.#spares = new Spares({
       count: options.config.spareRuntimes,
       start: sizeMb =>
@@ -170,7 +179,10 @@ export class ProcessDriver implements Driver {
       const service = { ...files, manifest }
       return this.#withServices(all => all.startWeb(spec, service, instanceId, signal))
     }
-    const bundle = { ...files, manifest }
+    const isOnNode =
+      spec.nodeRange !== undefined && nodeSupportIn({ ...manifest, version: 1 }) !== undefined
+    const onNode = isOnNode ? await this.#prepareNode(spec, manifest) : undefined
+    const bundle = { ...files, manifest, onNode }
     // A volume needs a mount point, which a read-only bundle may lack.
     const writable =
       (manifest.writable || spec.mount) && (await this.#startWritable(spec, bundle, instanceId))
@@ -305,6 +317,14 @@ export class ProcessDriver implements Driver {
     return bundle
   }
 
+  async #prepareNode(spec: FnSpec, manifest: FunctionBundle['manifest']): Promise<NodeLaunch> {
+    const launch = await this.#nodeLauncher.prepare(spec, manifest).catch(cause => {
+      throw startFailure(cause)
+    })
+    if (this.#closing !== undefined) throw new FndError('shutting-down')
+    return launch
+  }
+
   async #startProcess(
     spec: StartSpec,
     bundle: FunctionBundle,
@@ -344,8 +364,8 @@ export class ProcessDriver implements Driver {
     // The runtime reads its compiler options only at startup, so a spare cannot use a tsconfig.
     const { tsconfig } = bundle.manifest
     const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
-    const canUseSpare =
-      tsconfig === undefined && atStart === undefined && fitsSpare(this.#host, spec)
+    const needsOwnStart = (bundle.onNode ?? tsconfig ?? atStart) !== undefined
+    const canUseSpare = !needsOwnStart && fitsSpare(this.#host, spec)
     const spare = canUseSpare ? this.#claimSpare(spec, bundle.dir) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
     const sandboxed =
@@ -354,7 +374,8 @@ export class ProcessDriver implements Driver {
     return sandboxed
   }
 
-  #moduleEnv(spec: FnSpec, { manifest }: FunctionBundle): Env {
+  #moduleEnv(spec: FnSpec, { manifest, onNode }: FunctionBundle): Env {
+    if (onNode !== undefined) return onNode.env
     const path = `${baseEnv.PATH}:${this.#host.sandbox.binDir}`
     return { ...moduleEnv, PATH: path, ...manifest.env, ...spec.env }
   }
@@ -362,12 +383,13 @@ export class ProcessDriver implements Driver {
   #moduleSpec(spec: StartSpec, bundle: FunctionBundle, root: string): Omit<ProcessSpec, 'name'> {
     const { tsconfig } = bundle.manifest
     const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
-    return this.#runtimeSpec(bundle.dir, spec.network, spec.memoryMb * mib, {
+    const embedded = this.#runtimeSpec(bundle.dir, spec.network, spec.memoryMb * mib, {
       flags: tsconfig === undefined ? [] : [`--tsconfig-override=${join(root, tsconfig)}`],
       env: { ...bunHeapEnv(spec.memoryMb), ...atStart },
       concurrency: spec.concurrency,
       owner: spec,
     })
+    return { ...embedded, ...bundle.onNode?.commandIn(root), tools: bundle.onNode?.tools }
   }
 
   #sendJob(sandboxed: SandboxedProcess, spec: FnSpec, bundle: FunctionBundle, dir: string): void {
@@ -437,35 +459,8 @@ export class ProcessDriver implements Driver {
     return this.#spawn({ ...spec, name }, cgroup)
   }
 
-  #programSpec(
-    spec: StartSpec,
-    bundle: FunctionBundle,
-    root: string,
-    env?: Env,
-  ): Omit<ProcessSpec, 'name'> {
-    const { sandbox } = this.#host
-    const path = join(root, bundle.manifest.entry)
-    const all = {
-      ...programEnv,
-      ...noBytecode,
-      ...env,
-      ...unbufferedEnv(sandbox.rubyPath),
-      ...phpEnv(sandbox.binDir),
-      ...spec.env,
-    }
-    return {
-      path,
-      argv: [path],
-      env: withHeapSizes(all, spec.memoryMb),
-      cwd: root,
-      fnDir: bundle.dir,
-      network: spec.network,
-      memoryBytesMax: spec.memoryMb * mib,
-      owner: spec,
-      concurrency: spec.concurrency,
-      hasStdin: false,
-      mayListen: spec.network === 'host',
-    }
+  #programSpec(spec: StartSpec, { dir, manifest }: FunctionBundle, root: string, env?: Env) {
+    return programSpecOf(spec, { dir, root, entry: manifest.entry }, this.#host.sandbox, env)
   }
 
   #newName(): string {

@@ -28,7 +28,7 @@ export interface ProcessHost {
 export type Owner = Pick<StartSpec, 'appId' | 'milliCpus' | 'appNetwork' | 'isService' | 'service'>
 
 export interface ProcessSpec
-  extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts'>,
+  extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts' | 'tools'>,
     FileUse {
   /** Unique among the running processes. Short, because it is part of a socket's path. */
   readonly name: string

@@ -31,6 +31,12 @@ export function writeRuntimeCommands(binDir: string, fndPath: string): void {
   for (const name of ['node', 'bun']) writeFile(join(binDir, name), runtimeScript(fndPath), 0o755)
 }
 
+/** Writes the programs that run a function on the host's Node, which most hosts never need. */
+export function writeNodeFiles(runDir: string, sources: Readonly<Record<string, string>>): void {
+  for (const [name, text] of Object.entries(sources))
+    writeFile(join(runDir, 'bin', name), text, 0o644)
+}
+
 /** Other uids cannot run an executable that was copied or downloaded under a strict umask. */
 function executableForAll(runDir: string): string {
   const isOpen = (statSync(process.execPath).mode & 0o005) === 0o005

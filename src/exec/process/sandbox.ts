@@ -59,15 +59,18 @@ import { addSeccomp } from './seccomp.ts'
 import { addBindWatch } from './sockets/binds.ts'
 import type { UidRange } from './uids.ts'
 
+export const sandboxNodeDir = '/.fnd/node'
+
 /** Java must be able to resolve the machine's own name, and this name resolves on every host. */
 const hostName = 'localhost'
 /** A mount on top of the host's file would disappear when the host replaces that file. */
-const functionMountPoints = ['etc/hosts']
+const functionMountPoints = [
+  ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node'],
+  'etc/hosts',
+]
 const serviceMountPoints = [
   ...['var/', 'run/', 'home/', 'home/app/', '.fnd/rw/', '.fnd/commands/', '.fnd/transpiled/'],
-  ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node', 'dev/console'],
-  'dev/shm/',
-  ...functionMountPoints,
+  ...['dev/console', 'dev/shm/', ...functionMountPoints],
 ]
 
 export interface ChildLimits {
@@ -114,6 +117,8 @@ export interface ChildSpec {
   /** The host directory to mount at /fn. */
   readonly fnDir: string | undefined
   readonly mounts?: Mounts | undefined
+  /** Host paths to mount read-only, by their path in the sandbox, below `/.fnd`. */
+  readonly tools?: Readonly<Record<string, string>> | undefined
   /** The file to mount at /etc/hosts, instead of the host's. */
   readonly hostsFile?: string | undefined
   /** A spare gets its /etc/hosts from `attach`. */
@@ -263,6 +268,8 @@ class NamespaceSandbox implements Sandbox {
     if (child.isSpare !== true) addHosts(script, child.hostsFile, fds)
     child.mounts?.add(script, child.uid, fds, this.#shared)
     if (child.fnDir !== undefined) addMount(script, child.fnDir, '/fn', fds)
+    for (const [target, source] of Object.entries(child.tools ?? {}))
+      addMount(script, source, target, fds)
     addLimits(script, child, 'namespaces')
     addIdentity(script, child.uid)
     const net = child.network === 'none' ? CLONE_NEWNET : 0

@@ -6,7 +6,6 @@ import { preloadSource } from '../../runtime/fixes/source.ts'
 import { cutDestroyedResponses, rethrowHandlerErrors } from '../../runtime/node-errors.ts'
 import { baseEnv, type Env, runtimeEnv, runtimeScript } from '../process/environment.ts'
 import { nodeHeapFlags } from '../process/languages/heaps.ts'
-import { sandboxNodeDir } from './mounts.ts'
 import { packageManagerSource } from './package-manager/source.ts'
 import { serveExportsOnlyAsBun } from './preload.ts'
 import type { Workspace } from './workspace.ts'
@@ -61,17 +60,6 @@ exec "$(PATH=\${rest#:}; command -v node)" "$@"
     for (const one of [dir, dirname(path), path]) chmodSync(one, 0o755)
   }
   symlinkSync(fndPath, join(dir, 'node'))
-}
-
-/** The mounts that bring Node into the sandbox, if it is not in one of the system's directories. */
-export function nodeMounts(path: string): Record<string, string> | undefined {
-  if (/^\/(?:usr|bin|nix)\//.test(path)) return undefined
-  // Some builds load their libraries from the `lib` directory beside `bin`.
-  const lib = join(path, '../../lib')
-  return {
-    [`${sandboxNodeDir}/bin/node`]: path,
-    ...(existsSync(join(lib, 'node_modules')) && { [`${sandboxNodeDir}/lib`]: lib }),
-  }
 }
 
 export interface EnvironmentFacts {

@@ -23,7 +23,6 @@ import { addHostVolumes, stepsTo } from './volume-mounts.ts'
 /** A tmpfs, of which the instance sees only the parts that are mounted elsewhere. */
 export const scratchDir = '/.fnd/rw'
 export const sandboxHome = '/home/app'
-export const sandboxNodeDir = '/.fnd/node'
 
 /** Directories of the scratch file system, and where they appear. */
 const scratchMounts = { tmp: '/tmp', home: sandboxHome, var: '/var', run: '/run' }

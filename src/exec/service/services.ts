@@ -15,14 +15,16 @@ import type { ServiceManifest } from '../../model/manifests/service.ts'
 import { defaultsOf } from '../../model/setting.ts'
 import type { Instance, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
-import { fitsNode, type HostNode, noNodeError } from '../host/host-node.ts'
+import type { HostNode } from '../host/host-node.ts'
 import { fileUseOfService } from '../instances/open-files.ts'
+import { asServiceError } from '../instances/service-error.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
 import { policyOf } from '../policy.ts'
 import { type Env, headSizeFlag, runtimeHeadBytes } from '../process/environment.ts'
 import { withHeapSizes } from '../process/languages/heaps.ts'
 import { phpEnv } from '../process/languages/php.ts'
 import { unbufferedEnv } from '../process/languages/unbuffered.ts'
+import { type VisibleNode, visibleNodeOf } from '../process/on-node.ts'
 import type { ProcessSpec } from '../process/process-spec.ts'
 import type { Sandbox } from '../process/sandbox.ts'
 import type { SandboxedProcess } from '../process/sandboxed-process.ts'
@@ -31,16 +33,8 @@ import { startInstance } from '../readiness/instance.ts'
 import { type WebOptions, webOptionsOf } from '../readiness/web.ts'
 import { backgroundWaits } from './background.ts'
 import { BoundEndpoint } from './bound-endpoint.ts'
-import {
-  nodeMounts,
-  sandboxCommandsDir,
-  serviceEnv,
-  shellPath,
-  withConfig,
-  writeCommands,
-} from './commands.ts'
+import { sandboxCommandsDir, serviceEnv, shellPath, withConfig, writeCommands } from './commands.ts'
 import type { Copier } from './copies.ts'
-import { sandboxNodeDir } from './mounts.ts'
 import { noteMovedPorts } from './moved-ports.ts'
 import type { ServiceRecords } from './records.ts'
 import type { CommandOptions } from './running.ts'
@@ -178,15 +172,14 @@ export class Services {
       throw new FndError('init-failed', { detail })
     }
     const node = spec.service?.runtime === 'node' ? await this.#findNode(manifest) : undefined
-    const mounted = node !== undefined && this.#isNamespaced ? nodeMounts(node) : undefined
-    const nodeDir = mounted ? `${sandboxNodeDir}/bin` : node && dirname(node)
+    const nodeDir = node && dirname(node.path)
     const cache = spec.purpose === 'trial' ? undefined : this.#caches.find(spec.key)
     const sharedCacheDir = cache !== undefined && this.#isNamespaced ? sandboxCacheDir : cache
     const stdio = options.oneOff?.stdio
     const tools = {
       [sandboxCommandsDir]: join(runDir, 'commands'),
       ...(cache !== undefined && { [sandboxCacheDir]: cache }),
-      ...mounted,
+      ...node?.tools,
       // `ttyname` looks for the terminal in /dev.
       ...(stdio?.terminalPath !== undefined && { '/dev/console': stdio.terminalPath }),
     }
@@ -284,10 +277,12 @@ export class Services {
     return { ...env, [name]: `${headSizeFlag(requestHeadBytesMax)} ${env[name] ?? ''}`.trim() }
   }
 
-  async #findNode({ engines }: ServiceManifest): Promise<string> {
-    const node = await this.#deps.hostNode.find()
-    if (node !== undefined && fitsNode(node.version, engines?.node)) return node.path
-    throw noNodeError(engines?.node, [node?.version])
+  async #findNode({ engines }: ServiceManifest): Promise<VisibleNode> {
+    const { hostNode, sandbox } = this.#deps
+    const path = await hostNode.require(engines?.node).catch(error => {
+      throw error instanceof FndError ? asServiceError(error) : error
+    })
+    return visibleNodeOf(path, sandbox)
   }
 
   /**

@@ -3,6 +3,7 @@
 import { served } from '../../model/deploys/rollout.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import { anyArchitecture } from '../../model/images/stored-image.ts'
+import { nodeRangeOf } from '../../model/manifests/on-node.ts'
 import { serviceDefaults } from '../../model/manifests/service.ts'
 import { isFinished } from '../../model/services/finished.ts'
 import { isStopped } from '../../model/services/stopped.ts'
@@ -94,10 +95,12 @@ export class Specs {
     // Another key replaces the instances that may have loaded damaged code.
     const replacedMs = this.#cluster.store.bundles.replacedMs(hash)
     const spec = replacedMs === undefined ? plain : { ...plain, key: `${plain.key}-${replacedMs}` }
-    // Until its code is local, a function with the runtime `node` is taken to be a service.
+    if (spec.service?.runtime !== 'node') return spec
+    // Until its code is local, a function with the runtime `node` is taken to need any Node.
     const service = isService ? manifest : undefined
-    const needsNode = spec.service?.runtime === 'node' && service === manifest
-    return needsNode ? { ...spec, nodeRange: service?.engines?.node ?? '*' } : spec
+    const nodeRange =
+      service === manifest ? (service?.engines?.node ?? '*') : nodeRangeOf(fn, manifest)
+    return nodeRange === undefined ? spec : { ...spec, nodeRange }
   }
 
   /**

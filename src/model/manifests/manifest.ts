@@ -65,6 +65,17 @@ export interface Manifest {
   readonly env?: Readonly<Record<string, string>>
   /** A framework's launcher, which loads the module and serves it. */
   readonly start?: { readonly entry: string; readonly args: readonly string[] }
+  /** Set if the bundle has all files that the host's Node would load. */
+  readonly node?: NodeSupport
+}
+
+export interface NodeSupport {
+  /** `engines.node` of the project. */
+  readonly range?: string
+  /** Node cannot load the code by itself, as with TypeScript. */
+  readonly needsLoader?: true
+  /** What the code uses that only the embedded runtime has, and where. */
+  readonly lacks?: string
 }
 
 /**
@@ -190,6 +201,18 @@ function functionFrom(fields: Record<string, unknown>): Manifest {
     ...(platform === 'lambda' || platform === 'cloudflare' ? { platform } : {}),
     ...(start === undefined ? {} : { start }),
     ...scriptFrom(fields),
+    ...(fields.node !== undefined && { node: nodeSupportFrom(fields.node) }),
+  }
+}
+
+function nodeSupportFrom(value: unknown): NodeSupport {
+  const { range = '', lacks = '', needsLoader } = Object(value)
+  if (!(value instanceof Object) || typeof range !== 'string' || typeof lacks !== 'string')
+    throw invalid('node must be an object, whose range and lacks are strings')
+  return {
+    ...(range && { range }),
+    ...(needsLoader === true && { needsLoader }),
+    ...(lacks && { lacks }),
   }
 }
 

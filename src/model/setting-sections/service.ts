@@ -40,8 +40,8 @@ export const service = {
     since: 6,
     type: oneOf('runtime', ['embedded', 'node']),
     default: 'embedded',
-    help: "what runs a web service's JavaScript: fnd's own runtime, or the host's Node",
-    note: "In the YAML of a function or an image, the field names Fn's language instead.",
+    help: "what runs the JavaScript of a function or a web service: fnd's own runtime, or the host's Node",
+    note: "In the YAML of a function or an image, the field names Fn's language instead, so a function needs [the annotation](../topics/functions.md#running-on-node).",
     restarts: true,
     ignoredWhen: hasOwnRuntime,
   },
@@ -470,7 +470,10 @@ function hasNoOwnPidsLimit(facts: FnFacts): Reason {
 }
 
 function hasOwnRuntime(facts: FnFacts): Reason {
-  return isNotService(facts) || (facts.kind === 'image' && 'an image brings its own runtime')
+  if (facts.kind === 'image') return 'an image brings its own runtime'
+  if (facts.kind === 'static') return isNotService(facts)
+  const isOnNode = readSettings(service, facts.annotations).runtime === 'node'
+  return isOnNode && (facts.whyNotOnNode ?? false)
 }
 
 function lacksHealthCheck(facts: FnFacts): Reason {

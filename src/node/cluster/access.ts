@@ -6,6 +6,7 @@ import { Authorizer } from '../../api/auth.ts'
 import { Links } from '../../api/console/links.ts'
 import { openFileReview } from '../../api/rules/files.ts'
 import { rulesWith } from '../../api/rules/list.ts'
+import type { Facts } from '../../api/rules/rule.ts'
 import { idForm } from '../../base/ids.ts'
 import type { Logger } from '../../base/log.ts'
 import { systemClock as clock } from '../../base/time/clock.ts'
@@ -52,6 +53,7 @@ export function openAccess(deps: {
   readonly exec: ExecNode
   readonly networks: AppNetworks
   readonly addresses: OpenAddresses
+  readonly nodeVersions: Facts['nodeVersions']
 }): AccessNode {
   const { config, log, cluster, handlers, catchUp, exec } = deps
   const { store, state, peers, readBarrier, keys } = cluster
@@ -81,7 +83,9 @@ export function openAccess(deps: {
   serveOutsideFiles({ cluster, exec })
   cluster.problems.add(() => databaseWarnings(exec.driver))
   const isSandboxed = () => exec.driver.isolation().level === 'namespaces'
-  const facts = { state, bundles: store.bundles, secrets: cluster.secrets, isSandboxed }
+  const { nodeVersions } = deps
+  const { secrets } = cluster
+  const facts = { state, bundles: store.bundles, secrets, isSandboxed, nodeVersions }
   const survey = openNetworkSurvey(cluster, deps.networks)
   const ports = { routes: store.routes, survey: openPortSurvey(cluster, deps) }
   const guard = new Guard({

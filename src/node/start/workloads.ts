@@ -89,6 +89,7 @@ export function openDispatchers(
       exec,
       networks,
       addresses: node.addresses,
+      nodeVersions: () => workloads().queries.nodeVersions(),
     }),
   )
   const hold = new QueueHold(cluster, config.dataDir)

@@ -25,8 +25,15 @@ function cloudflare(): void {
   }
   Object.assign(globalThis, { caches: { default: cache, open: async () => cache } })
   Object.assign(Request.prototype, { cf: Object.freeze({}) })
-  Object.assign(globalThis, { scheduler: { wait: Bun.sleep } })
-  Object.assign(crypto.subtle, { timingSafeEqual: crypto.timingSafeEqual.bind(crypto) })
+  const wait = (ms: number) => new Promise(resolve => setTimeout(resolve, ms))
+  Object.assign(globalThis, { scheduler: { wait } })
+  const timingSafeEqual = (a: Uint8Array, b: Uint8Array): boolean =>
+    require('node:crypto').timingSafeEqual(a, b)
+  Object.assign(crypto.subtle, { timingSafeEqual })
+}
+
+/** `cloudflare:workers`, and the imports of files that are not code. Only Bun has these. */
+export function installWorkerModules(): void {
   const exports = { env: { ...process.env }, waitUntil, WorkerEntrypoint }
   Bun.plugin({
     name: 'modules of Workers',

@@ -1,4 +1,5 @@
 /** Lambda's events from sources other than HTTP: a direct invocation, EventBridge and SQS. */
+import { builtins } from '#builtins'
 import { strictTextOf } from '../../base/text.ts'
 import { inputFrom, traceContextOf } from '../contract.ts'
 import { documentIn, payloadFrom, type QueuedCall } from '../queued.ts'
@@ -33,10 +34,10 @@ export async function directEventOf(request: Request, call?: QueuedCall): Promis
 }
 
 /** Whether queued calls reach the handler as SQS messages. Throws for an invalid setting. */
-export function takesSqs(handler: unknown, { FND_LAMBDA_EVENT: given }: Env): boolean {
+export function takesSqs(source: string, { FND_LAMBDA_EVENT: given }: Env): boolean {
   if (given === 'sqs' || given === 'payload') return given === 'sqs'
   if (given) throw new TypeError(`FND_LAMBDA_EVENT must be sqs or payload, not "${given}"`)
-  return readsOnlyRecords(String(handler))
+  return readsOnlyRecords(source)
 }
 
 /** A handler that reads only `Records` needs no other event. `code` is as the runtime prints it. */
@@ -61,7 +62,8 @@ export async function sqsEventOf(
   { id, attempt, acceptedMs, isHttp }: QueuedCall,
   env: Env,
 ): Promise<object | undefined> {
-  const body = strictTextOf(await request.bytes(), request.headers.get('content-type') ?? '')
+  const bytes = new Uint8Array(await request.arrayBuffer())
+  const body = strictTextOf(bytes, request.headers.get('content-type') ?? '')
   if (body === undefined) return undefined
   const own = isHttp ? undefined : documentIn(body)
   if (own !== undefined && 'Records' in own) return own
@@ -81,7 +83,7 @@ export async function sqsEventOf(
         { stringValue, stringListValues: [], binaryListValues: [], dataType: 'String' },
       ]),
     ),
-    md5OfBody: Bun.MD5.hash(body, 'hex'),
+    md5OfBody: builtins.md5Hex(body),
     eventSource: 'aws:sqs',
     eventSourceARN: arnOf('sqs', env.FN_FN_NAME ?? ''),
     awsRegion: 'local',

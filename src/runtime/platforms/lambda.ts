@@ -4,6 +4,7 @@
  */
 
 import type { PassThrough } from 'node:stream'
+import { builtins } from '#builtins'
 import { strictTextOf } from '../../base/text.ts'
 import { queryOf } from '../../http/url.ts'
 import { peerOf } from '../caller.ts'
@@ -62,7 +63,7 @@ export function isLambdaHandler(call: unknown): call is LambdaHandler {
 /** Whether an export of any other name looks like a Lambda handler. */
 export function takesEvent(call: unknown): call is LambdaHandler {
   if (typeof call !== 'function') return false
-  const text = String(call)
+  const text = builtins.sourceOf(call)
   const buildsResponse = /\bstatusCode[:,]/.test(text) && !text.includes('.listen(')
   return streams in call || /^[^(]*\(_?event\b/.test(text) || buildsResponse
 }
@@ -73,7 +74,7 @@ export function lambdaCaller(
   stamp: FdkInfo,
 ): (request: Request) => Promise<Response> {
   const routes = routesOf(handler)
-  const isConsumer = takesSqs(handler, env)
+  const isConsumer = takesSqs(builtins.sourceOf(handler), env)
   return async request => {
     const call = queuedCallOf(request.headers)
     const isTick = call?.schedule !== undefined && request.headers.get('content-length') === '0'
@@ -128,7 +129,7 @@ function invoke(handler: LambdaHandler, event: unknown, context: object): Promis
 
 /** False if the handler cannot reach a callback, and so is done when it returns. */
 function mayCallBack(handler: LambdaHandler): boolean {
-  const text = String(handler)
+  const text = builtins.sourceOf(handler)
   const [, context] = /^[^(]*\([\w$]+, (\w+)\)/.exec(text) ?? []
   if (context !== undefined) return text.split(new RegExp(`\\b${context}\\b`)).length > 2
   return handler.length > 1 || /\.\.\.|\barguments\b|\[native code\]/.test(text)
@@ -146,7 +147,9 @@ type Routes = readonly { readonly key: string; readonly pattern: RegExp }[]
 /** The gateway's routes, as far as the handler names them: `case 'GET /items/{id}'`. */
 function routesOf(handler: LambdaHandler): Routes {
   const keys =
-    String(handler).match(/(?<=["'`])[A-Z]+ \/(?:[\w./-]|\{[a-z_A-Z]\w*\+?\})*(?=["'`])/g) ?? []
+    builtins
+      .sourceOf(handler)
+      .match(/(?<=["'`])[A-Z]+ \/(?:[\w./-]|\{[a-z_A-Z]\w*\+?\})*(?=["'`])/g) ?? []
   // Fixed segments sort before parameters, those before greedy ones, and methods before ANY.
   const rank = (key: string) =>
     key

@@ -4,6 +4,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import type { BundleManifest, Manifest } from '../../model/manifests/manifest.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
+import { functionsOnNodeSince } from '../../model/manifests/on-node.ts'
 import type { Feature } from '../state/features.ts'
 
 /** Code that serves HTTP by itself, or has routes of its own. */
@@ -47,6 +48,7 @@ const manifestFeatures: Readonly<Record<keyof Manifest, Feature | undefined>> = 
   args: startScripts,
   env: startScripts,
   start: startScripts,
+  node: { name: 'functions that can run on Node', since: functionsOnNodeSince },
 }
 
 /** The runtime recognises these when it loads the code, so the manifest does not name them. */

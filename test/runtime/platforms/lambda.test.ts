@@ -139,9 +139,16 @@ describe('an SQS handler', () => {
   })
 
   test('can be declared in the config', () => {
-    expect(takesSqs(() => {}, { FND_LAMBDA_EVENT: 'sqs' })).toBe(true)
-    expect(takesSqs(handler, { FND_LAMBDA_EVENT: 'payload' })).toBe(false)
-    expect(() => takesSqs(handler, { FND_LAMBDA_EVENT: 'sns' })).toThrow('must be sqs or payload')
+    expect(
+      takesSqs(
+        String(() => {}),
+        { FND_LAMBDA_EVENT: 'sqs' },
+      ),
+    ).toBe(true)
+    expect(takesSqs(String(handler), { FND_LAMBDA_EVENT: 'payload' })).toBe(false)
+    expect(() => takesSqs(String(handler), { FND_LAMBDA_EVENT: 'sns' })).toThrow(
+      'must be sqs or payload',
+    )
   })
 
   test('gets a queued call as a message, unless it has records already', async () => {

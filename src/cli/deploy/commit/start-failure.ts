@@ -28,7 +28,7 @@ export function functionFailure(
 ): CliError {
   const reason = /(?:check the logs|exit code \d+): ([\s\S]*)$/.exec(message)?.[1] ?? message
   // Stack traces are shown without the bundle's directory on the server.
-  const trace = reason.replaceAll(/\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\//g, '')
+  const trace = reason.replaceAll(/(?:file:\/\/)?(?:\/fn\/|\/\S*\/sha256-[0-9a-f]{64}\/)/g, '')
   const dir = missingVolumeIn(message)
   const known = functionHints.find(([by]) =>
     by instanceof RegExp ? by.test(message) : by === code,
@@ -82,6 +82,10 @@ const functionHints = [
   ['docker-unavailable', 'start the Docker daemon on the server; fnd doctor checks it'],
   ['volume-full', 'make room on that disk first; see fnd status'],
   [/out of memory/, 'raise its limit with --memory'],
+  [
+    /\bBun is not defined\b|Received protocol 'bun:'|Cannot find (?:package|module) 'bun\b/,
+    "Node lacks Bun's APIs: use Node's, or pass --runtime embedded",
+  ],
   [
     'init-timeout',
     'it must listen on $PORT or a fixed port; if it starts slowly, raise FND_HOT_START_TIMEOUT_MSECS',

@@ -6,6 +6,7 @@ import type { CodeOptions } from '../../../bundler/content.ts'
 import type { Platform } from '../../../bundler/native/binary.ts'
 import type { DeclaredSchedule } from '../../../bundler/schedules.ts'
 import { functionSettings } from '../../../model/function-settings.ts'
+import { functionsOnNodeSince } from '../../../model/manifests/on-node.ts'
 import { scheduledCommandsSince } from '../../../model/schedules/schedule.ts'
 import {
   bundleFeatures,
@@ -67,6 +68,7 @@ export function withServerChecks<T extends CodeOptions>(client: FndClient, optio
     ...options,
     hasServices: () => hasCommandVersion(client, webServices.since),
     hasSites: () => hasCommandVersion(client, staticSites.since),
+    hasFunctionsOnNode: () => reachesCommandVersion(client, functionsOnNodeSince),
     hasSiteRules: () => hasCommandVersion(client, siteRulesVersion),
     closesSitePaths: () => hasCommandVersion(client, closedPathsVersion),
     platforms: () => platformsOf(client),

@@ -1,0 +1,88 @@
+/** Prepares the processes of functions that run on the host's Node. */
+import { existsSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import type { Manifest } from '../../model/manifests/manifest.ts'
+import { nodeFileNames } from '../../runtime/on-node/file-names.ts'
+import type { FnSpec } from '../driver.ts'
+import type { HostNode } from '../host/host-node.ts'
+import { baseEnv, type Env, headSizeFlag, programEnv, startEnvOf } from './environment.ts'
+import { withHeapSizes } from './languages/heaps.ts'
+import type { ProcessSpec } from './process-spec.ts'
+import { writeNodeFiles } from './run-files.ts'
+import { type Sandbox, sandboxNodeDir } from './sandbox.ts'
+
+/** Where an instance finds the host's Node. */
+export interface VisibleNode {
+  readonly path: string
+  /** Host paths by their path in the sandbox, unless Node is in one of the system's directories. */
+  readonly tools: Readonly<Record<string, string>>
+}
+
+export function visibleNodeOf(hostPath: string, { level }: Pick<Sandbox, 'level'>): VisibleNode {
+  if (level === 'process' || /^\/(?:usr|bin|nix)\//.test(hostPath))
+    return { path: hostPath, tools: {} }
+  const path = `${sandboxNodeDir}/bin/node`
+  // Some builds load their libraries from the `lib` directory beside `bin`.
+  const lib = join(hostPath, '../../lib')
+  const hasLib = existsSync(join(lib, 'node_modules'))
+  return { path, tools: { [path]: hostPath, ...(hasLib && { [`${sandboxNodeDir}/lib`]: lib }) } }
+}
+
+/** What replaces the embedded runtime in the start of a module. */
+export interface NodeLaunch extends Pick<VisibleNode, 'tools'> {
+  /** The function's environment. */
+  readonly env: Env
+  /** `root` is the bundle's directory as the process sees it. */
+  commandIn(root: string): Pick<ProcessSpec, 'path' | 'argv' | 'env' | 'cwd'>
+}
+
+export interface NodeLauncherDeps {
+  readonly hostNode: HostNode
+  readonly sandbox: Sandbox
+  readonly runDir: string
+  readonly requestHeadBytesMax: number
+}
+
+export class NodeLauncher {
+  readonly #deps: NodeLauncherDeps
+  #hasFiles = false
+
+  constructor(deps: NodeLauncherDeps) {
+    this.#deps = deps
+  }
+
+  /** Rejects with `FndError` if this host has no fitting Node, or with a system error. */
+  async prepare(spec: FnSpec, manifest: Omit<Manifest, 'version'>): Promise<NodeLaunch> {
+    const { hostNode, sandbox, runDir, requestHeadBytesMax } = this.#deps
+    const { path, tools } = visibleNodeOf(await hostNode.require(spec.nodeRange), sandbox)
+    if (!this.#hasFiles) {
+      const { nodeSources } = await import('../../runtime/on-node/source.ts')
+      const sources = await nodeSources()
+      // Another start may have written them meanwhile, and its process may be reading them.
+      if (!this.#hasFiles) writeNodeFiles(runDir, sources)
+      this.#hasFiles = true
+    }
+    const defaults = {
+      ...programEnv,
+      NODE_ENV: 'production',
+      PATH: `${dirname(path)}:${baseEnv.PATH}:${sandbox.binDir}`,
+    }
+    const env = withHeapSizes({ ...defaults, ...manifest.env, ...spec.env }, spec.memoryMb)
+    const loader = pathToFileURL(join(sandbox.binDir, nodeFileNames.loader))
+    loader.searchParams.set('fnd', sandbox.fndPath)
+    const argv = [
+      path,
+      headSizeFlag(requestHeadBytesMax),
+      ...(manifest.node?.needsLoader ? [`--import=${loader.href}`] : []),
+      join(sandbox.binDir, nodeFileNames.runtime),
+    ]
+    // Node reads many variables only at its start, and NODE_OPTIONS may name the project's files.
+    const atStart = startEnvOf({ nativeEnv: true }, env) ?? {}
+    return {
+      env,
+      tools,
+      commandIn: root => ({ path, argv, env: atStart, cwd: join(root, manifest.cwd ?? '') }),
+    }
+  }
+}

@@ -1,0 +1,77 @@
+/** Tests what a function's manifest says about running it on Node. */
+import { expect, test } from 'bun:test'
+import { join } from 'node:path'
+import { bundleModule } from '../../../src/bundler/bundle.ts'
+import { BaseWorkspace, type Files } from '../../deploy/base-workspace.ts'
+
+class Project extends BaseWorkspace<never> {
+  run = () => Promise.reject(new Error('a project runs no commands'))
+}
+
+/** The first file is the entry. */
+function supportOf(files: Files) {
+  using project = new Project(files)
+  const entry = join(project.dir, Object.keys(files)[0] ?? '')
+  return bundleModule(entry, { supportsNode: true }).manifest.node
+}
+
+const old = { 'node_modules/old/index.js': '', 'node_modules/old/part.js': '' }
+const asModule = { 'package.json': '{"type":"module"}' }
+
+test.each<[string, Files]>([
+  ['CommonJS', { 'a.js': `require('./b'); require('old/part')`, 'b.js': '', ...old }],
+  ['an ES module', { 'a.js': `import './b.js'; import 'old'`, 'b.js': '', ...old, ...asModule }],
+  ['a declared __dirname', { 'a.mjs': 'const __dirname = import.meta.dirname; f(__dirname)' }],
+])('Node loads %s by itself', (_, files) => expect(supportOf(files)).toEqual({}))
+
+test.each<[string, Files]>([
+  ['TypeScript', { 'a.ts': 'export default 1' }],
+  ['an imported TypeScript file', { 'a.js': `require('./b')`, 'b.ts': '' }],
+  ['import in a CommonJS package', { 'a.js': 'export default 1', 'package.json': '{}' }],
+  ['an import without its extension', { 'a.mjs': `import './b'`, 'b.js': '' }],
+  ["a package's file without its extension", { 'a.mjs': `import 'old/part'`, ...old }],
+  ['an import of JSON', { 'a.mjs': `import './b.json'`, 'b.json': '{}' }],
+  ['an undeclared __dirname', { 'a.mjs': 'f(__dirname)' }],
+  [
+    'an alias',
+    {
+      'a.mjs': `import '@/b.mjs'`,
+      'b.mjs': '',
+      'jsconfig.json': '{"compilerOptions":{"paths":{"@/*":["./*"]}}}',
+    },
+  ],
+])('%s needs the loader', (_, files) => expect(supportOf(files)).toEqual({ needsLoader: true }))
+
+test('the range comes from engines.node', () => {
+  const files = { 'a.cjs': '', 'package.json': '{"engines":{"node":">=22"}}' }
+  expect(supportOf(files)).toEqual({ range: '>=22' })
+})
+
+test.each<[string, Files]>([
+  ['Bun.file in a.mjs', { 'a.mjs': `export default () => Bun.file('x')` }],
+  ['Bun.sleep in b.cjs', { 'a.cjs': `const b = require('./b.cjs')`, 'b.cjs': 'Bun.sleep(1)' }],
+  ['the import of "bun:sqlite" in a.mjs', { 'a.mjs': `export * from 'bun:sqlite'` }],
+  ['the import of "bun" in a.cjs', { 'a.cjs': `const { $ } = require('bun')` }],
+  ['the import of "./b.toml" in a.mjs', { 'a.mjs': `import './b.toml'`, 'b.toml': '' }],
+  ['import.meta.dir in a.mjs', { 'a.mjs': 'f(import.meta.dir)' }],
+  ['Deno.serve in a.mjs', { 'a.mjs': 'Deno.serve(f)' }],
+  ['WebSocketPair in a.mjs', { 'a.mjs': 'f(new WebSocketPair())' }],
+  ['addEventListener("fetch") in a.mjs', { 'a.mjs': `addEventListener('fetch', f)` }],
+])('Node lacks %s', (lacks, files) => expect(supportOf(files)?.lacks).toBe(lacks))
+
+test.each<[string, Files]>([
+  ['a string', { 'a.mjs': "f('Bun.file', `Bun`, `Bun.serve()`, /Bun./)" }],
+  ['a comment or a type', { 'a.ts': '// Bun.file\nexport let a: Bun.Server<1>' }],
+  ['a property', { 'a.mjs': 'f(menu.Bun.price)' }],
+  ['a check for the runtime', { 'a.mjs': `f(typeof Bun === 'undefined' ? 1 : Bun.version)` }],
+  ['a fallback', { 'a.mjs': 'f(import.meta.dir ?? import.meta.dirname, import.meta.env?.A)' }],
+  ['a dynamic import', { 'a.mjs': `if (x) import('./b.mjs')`, 'b.mjs': `import 'bun:sqlite'` }],
+  ['a file that is only named', { 'a.mjs': `f('./build.mjs')`, 'build.mjs': 'Bun.build()' }],
+  [
+    'the helpers of decorators',
+    {
+      'a.ts': '@f export class A {}',
+      'tsconfig.json': '{"compilerOptions":{"experimentalDecorators":true}}',
+    },
+  ],
+])('%s is no obstacle', (_, files) => expect(supportOf(files)).not.toHaveProperty('lacks'))

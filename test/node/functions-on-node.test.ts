@@ -1,0 +1,84 @@
+/** Tests when a function runs on the host's Node, through the command line and a whole node. */
+import { afterAll, expect, test } from 'bun:test'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { openServer } from '../api/access/server.ts'
+import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
+
+const fnd = await openServer()
+afterAll(() => fnd.close())
+
+const names = `export default () => (typeof Bun === 'undefined' ? 'node' : 'embedded') as string`
+const needsBun = `export default () => Bun.version && 'embedded'`
+const runtimeOf = async (user: InProcessWorkspace, fn: string) =>
+  (await user.ok(`call ${fn}`)).trim()
+
+test('the setting needs no deploy, outlasts one, and follows a rollback', async () => {
+  using user = new InProcessWorkspace(fnd, { 'a.ts': names })
+  await user.ok('deploy a.ts --app switch')
+  expect(await runtimeOf(user, 'switch/a')).toBe('embedded')
+  expect((await user.run('fns update switch/a --runtime node')).stderr).not.toContain('warning')
+  expect(await runtimeOf(user, 'switch/a')).toBe('node')
+
+  user.write({ 'a.ts': `${names} // changed` })
+  await user.ok('deploy a.ts --app switch')
+  expect(await runtimeOf(user, 'switch/a')).toBe('node')
+  user.write({ 'a.ts': needsBun })
+  await user.ok('deploy a.ts --app switch --runtime embedded')
+  expect(await runtimeOf(user, 'switch/a')).toBe('embedded')
+  await user.ok('rollback switch/a')
+  expect(await runtimeOf(user, 'switch/a')).toBe('node')
+})
+
+test('code that needs Bun is refused for Node, on every route', async () => {
+  using user = new InProcessWorkspace(fnd, { 'a.ts': needsBun, 'b.ts': names })
+  const refusal = /a cannot run on Node, which lacks Bun\.version in a\.ts/
+  expect(await user.fails('deploy a.ts --app bun --runtime node')).toMatch(refusal)
+  await user.ok('deploy a.ts --app bun')
+  expect(await user.fails('fns update bun/a --runtime node')).toMatch(refusal)
+
+  await user.ok('deploy b.ts --app bun --runtime node')
+  user.write({ 'b.ts': needsBun })
+  expect(await user.fails('deploy b.ts --app bun --no-check')).toContain('cannot run on Node')
+  expect(await runtimeOf(user, 'bun/b')).toBe('node')
+})
+
+test('without a fitting Node, a function stays where it ran', async () => {
+  const engines = (node: string) => ({ 'package.json': JSON.stringify({ engines: { node } }) })
+  using user = new InProcessWorkspace(fnd, { 'a.ts': names, ...engines('>=999') })
+  const warning = /a runs on the embedded runtime, because it needs Node >=999 .*found: \d/
+  for (const line of ['deploy a.ts --app unfit', 'fns update unfit/a']) {
+    expect(await user.run(`${line} --runtime node`)).toMatchObject({
+      code: 0,
+      stderr: expect.stringMatching(warning),
+    })
+    expect(await runtimeOf(user, 'unfit/a')).toBe('embedded')
+  }
+
+  user.write(engines('18 - 998 || 1000'))
+  await user.ok('deploy a.ts --app unfit --runtime node')
+  user.write(engines('>=999'))
+  expect(await user.fails('deploy a.ts --app unfit')).toContain('it needs Node >=999')
+  expect(await runtimeOf(user, 'unfit/a')).toBe('node')
+})
+
+test("in a project, runtime names Fn's language, and the annotation asks for Node", async () => {
+  using user = new InProcessWorkspace(fnd, {
+    'shop/a.ts': names,
+    'shop/app.yaml': `name: yaml
+functions:
+  language: { code: a.ts, runtime: node }
+  setting: { code: a.ts, runtime: node, annotations: { fnd.io/runtime: node } }
+`,
+  })
+  expect((await user.run('deploy shop')).stderr).not.toContain('warning')
+  expect(await runtimeOf(user, 'yaml/language')).toBe('embedded')
+  expect(await runtimeOf(user, 'yaml/setting')).toBe('node')
+
+  await user.ok('export saved --app yaml')
+  const saved = readFileSync(join(user.dir, 'saved/yaml/setting/func.yaml'), 'utf8')
+  expect(saved).toContain('fnd.io/runtime: node')
+  await user.ok('fns update yaml/setting --runtime embedded')
+  await user.ok('deploy saved/yaml')
+  expect(await runtimeOf(user, 'yaml/setting')).toBe('node')
+})

@@ -1,0 +1,49 @@
+/** Every form gives the same response on Node as on the embedded runtime. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import type { Fnd } from '../../e2e/fnd.ts'
+import { deployFiles } from '../../e2e/project.ts'
+import { type Form, forms } from './forms.ts'
+import { nodeSpecs, startWithNode } from './servers.ts'
+
+setDefaultTimeout(180_000)
+
+async function expectResponse(url: string, { path = '', init, ...wanted }: Form): Promise<void> {
+  const response = await fetch(url + path, { ...init, redirect: 'manual' })
+  const { status, headers } = response
+  const text = await response.text()
+  const cookies = headers.getSetCookie().join('\n')
+  const headerOf = (name: string) => (name === 'set-cookie' ? cookies : headers.get(name))
+  const names = Object.keys(wanted.headers ?? {})
+  expect({ status, text, ...Object.fromEntries(names.map(one => [one, headerOf(one)])) }).toEqual({
+    status: wanted.status ?? 200,
+    text: typeof wanted.text === 'string' ? wanted.text : expect.stringMatching(wanted.text),
+    ...wanted.headers,
+  })
+}
+
+describe.each([undefined, ...nodeSpecs])('%p', spec => {
+  let fnd: Fnd
+  let count = 0
+  beforeAll(async () => {
+    fnd = await startWithNode(spec)
+  })
+  afterAll(() => fnd[Symbol.asyncDispose]())
+
+  test.each(Object.entries(forms))('%s', async (_, form) => {
+    const name = `f${++count}`
+    const files = Object.entries(form.files).map(
+      ([path, text]) => [`${name}/${path}`, text] as const,
+    )
+    const flags = ['--name', name, '--memory', '256', '--runtime', spec ? 'node' : 'embedded']
+    const url = await deployFiles(fnd, Object.fromEntries(files), files[0]?.[0] ?? '', ...flags)
+    // The second call finds the connection that the first has left.
+    await expectResponse(url, form)
+    await expectResponse(url, form)
+    const [fn] = (await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId('default')}&name=${name}`))
+      .items
+    const [instance] = (await fnd.describe(fn.id)).instances
+    const command = await Bun.file(`/proc/${instance?.pid}/cmdline`).text()
+    expect(command.includes('fnd-runtime.mjs')).toBe(spec !== undefined)
+    await fnd.api('DELETE', `/v2/fns/${fn.id}`)
+  })
+})
