@@ -236,7 +236,7 @@ class Tracer {
     const isAsset = !isNeeded && !isUtf8(bytes) && (bytes[0] ?? 0) < 0xef
     if (isAsset) this.#undecoded.add(path)
     const text = isAsset ? bytes.toString('latin1') : decodeText(displayPath, bytes)
-    if (sharesDispatcher(text)) this.needsPreload ||= this.#isPatching
+    if (sharesDispatcher(text) || text.includes('readdir')) this.needsPreload ||= this.#isPatching
     if (bytes[0] === 0xef || bytes[0] === 0xfe || bytes[0] === 0xff) {
       this.files.set(path, new TextEncoder().encode(text))
     }

@@ -7,6 +7,7 @@ import { keepDispatchersOfRequests } from './dispatcher/install.ts'
 import { preloadInChildren, preloadInThreads } from './inheritance.ts'
 import { installFixes } from './install.ts'
 import { isFirst } from './once.ts'
+import { sortDirectoryListings } from './readdir.ts'
 
 /** The path of this script, which `source.ts` provides. */
 declare const filename: string
@@ -19,6 +20,7 @@ if (
 ) {
   installFixes()
   keepDispatchersOfRequests()
+  sortDirectoryListings()
   preferInstalledPackages()
   preloadInThreads(filename)
   preloadInChildren(filename)

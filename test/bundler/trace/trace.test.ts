@@ -362,7 +362,8 @@ test.each<[string, string, Files]>([
   ],
 ])('a file referenced through %s is found', (_, code, wanted) => {
   const files = bundledPaths({ 'main.js': code, ...wanted, 'other.txt': '', 'other.json': '' })
-  expect(files).toEqual(['main.js', ...Object.keys(wanted)].sort())
+  const preload = code.includes('readdir') ? ['fnd-preload.cjs'] : []
+  expect(files).toEqual(['main.js', ...preload, ...Object.keys(wanted)].sort())
 })
 
 test('keys, temporary files and other folders in settings are not bundled', () => {
