@@ -27,6 +27,7 @@ export const inFunctionsAndServices: Differences = {
   },
   'Requests of fetch': {
     'fetch-bodies.typeOfText': 'none',
+    'fetch-bodies.doubleSlash': '/a//b',
     'fetch-guards.hostHeader': 'other.test',
     'fetch-guards.repeatedRequests': ['POST', 'PUT', 'PUT'],
   },
@@ -59,16 +60,24 @@ export const inFunctionsAndServices: Differences = {
     'crypto-keys.x448': unknownKeyType,
     'crypto-keys.smallDhGroup': throws('Error ERR_CRYPTO_UNKNOWN_DH_GROUP'),
   },
-  Threads: {
+  'Flags and limits': {
+    'command-line.permission': 'written\n',
+    'command-line.frozenIntrinsics': 'false\n',
+    'command-line.disableProto': 'true\n',
     'isolation.threadMemoryLimit': accepted,
   },
-  'Regular expressions': {
+  JavaScript: {
+    'command-line.locale': '1,234.5\n',
+    'command-line.sloppyScript': 'ReferenceError\n',
+    'language.booleanComparator': [1, 2, 3],
+    'language.largePower': [false],
     'language.patternOnHugeText': accepted,
   },
   Serialization: {
     'isolation.serializedBytes': '0e',
     'isolation.storedByNode': throws('TypeError'),
     'isolation.serializer': throws('NotImplementedError ERR_NOT_IMPLEMENTED'),
+    'fetch-bodies.quoteInFileName': 'a%22.txt',
     'language.clonedCause': ['lost'],
   },
   Errors: {

@@ -74,4 +74,10 @@ export default sample({
     })
     return (await Promise.all(Array.from({ length: 300 }, () => fetch(url)))).length
   },
+  doubleSlash: async () => (await echo(`${await serveOrigin()}//a//b`)).url,
+  async quoteInFileName() {
+    const form = new FormData()
+    form.set('file', new File(['content'], 'a".txt'))
+    return (await new Response(form).formData()).get('file').name
+  },
 })

@@ -1,7 +1,8 @@
-import { createReadStream, createWriteStream } from 'node:fs'
+import { createReadStream, createWriteStream, readdir, readdirSync } from 'node:fs'
 import fs from 'node:fs/promises'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
+import { promisify } from 'node:util'
 import { failure, sample } from './support/observe.js'
 import { temporaryDir } from './support/streams.js'
 
@@ -43,4 +44,10 @@ export default sample({
     return fs.readFile(`${dir}/b`, 'utf8')
   }),
   fullDevice: () => failure(pipeline(['x'], createWriteStream('/dev/full'))),
+  listingOrder: inDir(async dir => {
+    for (const name of ['002', '010', '001', '003', 'B', 'ä'])
+      await fs.writeFile(`${dir}/${name}`, '')
+    const typed = await promisify(readdir)(dir, { withFileTypes: true })
+    return [readdirSync(dir), await fs.readdir(dir), typed.map(entry => entry.name)]
+  }),
 })

@@ -16,4 +16,6 @@ export default sample({
   clonedCause: () => [structuredClone(new Error('outer', { cause: 'inner' })).cause ?? 'lost'],
   stackBeginsWithMessage: () => new RangeError('too far').stack.split('\n')[0],
   stableSort: () => ['bb', 'a', 'cc', 'd', 'aa'].sort((one, other) => one.length - other.length),
+  booleanComparator: () => [3, 1, 2].sort((one, other) => one > other),
+  largePower: () => [10 ** Number('308') === 1e308],
 })
