@@ -2,7 +2,7 @@
  * The suites in ../shared: etcd's scenarios for the Raft core, the promises of released versions,
  * sample functions and applications, single cases, and Redis libraries. Each counts as one test.
  */
-import { existsSync, mkdirSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { inOwnNetwork, root, runCommand } from './command.ts'
 import type { Job, Outcome, Sharing } from './job.ts'
@@ -34,12 +34,22 @@ function cases(folder: string, sharing: Sharing = 'normal'): Job {
 }
 
 /** The runner installs the samples that the cache lacks, which only one run may do at a time. */
-function samples(title: string, folder: string): Job {
-  const flags = ['--cases', join(shared, folder), '--cache', join(sampleCache, title)]
-  const runner = ['node', join(shared, 'zoo/run.mjs'), binary, ...flags]
+function samples(title: string, folder: string, args: readonly string[] = [binary]): Job {
+  const cache = join(sampleCache, title.replace(/\/.*/, ''))
+  const flags = ['--cases', join(shared, folder), '--cache', cache]
+  const runner = ['node', join(shared, 'zoo/run.mjs'), ...args, ...flags]
   // A function has 5 s to start, which NestJS misses on a fraction of a core. An application has a
   // minute, and Sails needs a core for half of it.
   return suite(title, ['flock', '--no-fork', sampleCache, ...runner], 'alone')
+}
+
+/** `Bun.serve` and the global `Worker` exist only on the embedded runtime. */
+const samplesForBun = ['bun-serve', 'worker-thread']
+
+function samplesOnNode(): Job {
+  const names = hasSharedSuites ? readdirSync(join(shared, 'zoo/cases')) : []
+  const only = names.filter(name => !samplesForBun.includes(name)).map(name => `--only=${name}`)
+  return samples('zoo/on-node', 'zoo/cases', ['.ci/fnd-on-node', ...only])
 }
 
 /** The check listens on ports below 40000 without asking whether they are free. */
@@ -56,6 +66,7 @@ export const sharedSuites: readonly Job[] = [
   suite('redis/libraries', ['node', '.ci/redis.mjs', join(shared, 'redis/run.mjs'), binary]),
   suite('compose', ['node', join(shared, 'compose/run.mjs'), binary]),
   samples('zoo', 'zoo/cases'),
+  samplesOnNode(),
   samples('apps', 'apps'),
   cases('cases'),
   cases('faults/access'),
@@ -77,6 +88,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/http'),
   cases('faults/input'),
   cases('faults/meaning'),
+  cases('faults/node'),
   cases('faults/offsite'),
   cases('faults/production'),
   cases('faults/releases'),
