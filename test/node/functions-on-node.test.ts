@@ -43,6 +43,12 @@ test('code that needs Bun is refused for Node, on every route', async () => {
   expect(await runtimeOf(user, 'bun/b')).toBe('node')
 })
 
+test('a script that runs once for each call warns that it ignores the setting', async () => {
+  using user = new InProcessWorkspace(fnd, { 'once.js': 'console.log(1)' })
+  const { stderr } = await user.run('deploy once.js --format default --runtime node')
+  expect(stderr).toContain('runtime has no effect: it does not apply to the format default')
+})
+
 test('without a fitting Node, a function stays where it ran', async () => {
   const engines = (node: string) => ({ 'package.json': JSON.stringify({ engines: { node } }) })
   using user = new InProcessWorkspace(fnd, { 'a.ts': names, ...engines('>=999') })

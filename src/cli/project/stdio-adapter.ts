@@ -7,8 +7,7 @@
 import { readFileSync } from 'node:fs'
 import type { BundleContent } from '../../bundler/bundle.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
-
-const adapterPath = 'fnd-stdio.mjs'
+import { stdioAdapterPath } from '../../model/manifests/on-node.ts'
 
 const adapter = String.raw`
 import { rm } from 'node:fs/promises'
@@ -62,14 +61,14 @@ export function withStdioAdapter(bundle: BundleContent, isIron: boolean): Bundle
     manifest: {
       version: 1,
       kind: 'module',
-      entry: adapterPath,
+      entry: stdioAdapterPath,
       takes: 'request',
       concurrency: 1,
       ...(cwd && { cwd }),
     },
     files: [
       ...bundle.files,
-      { path: adapterPath, content: Buffer.from(source), isExecutable: false },
+      { path: stdioAdapterPath, content: Buffer.from(source), isExecutable: false },
     ],
   }
 }

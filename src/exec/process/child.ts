@@ -10,7 +10,7 @@ import { contain, reportFault } from '../../base/faults.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { whenExited } from '../../linux/readable.ts'
 import { reap, type WaitStatus } from '../../linux/syscall.ts'
-import { withoutJavaNotice } from './languages/heaps.ts'
+import { reportsFullHeap, withoutJavaNotice } from './languages/heaps.ts'
 
 export type OutputReceiver = (
   stream: 'stdout' | 'stderr',
@@ -69,6 +69,8 @@ export class Child {
   readonly drained: Promise<void>
   /** Sees each chunk of stderr after the receiver. */
   onStderr: ((chunk: Uint8Array) => void) | undefined
+  /** Whether Node has reported on stderr that its heap is full. */
+  hasFullHeap = false
   #receiver: OutputReceiver | undefined
   /** The notes that came before the receiver. */
   readonly #earlyNotes: string[] = []
@@ -134,6 +136,7 @@ export class Child {
       const chunk = withoutJavaNotice(value)
       if (chunk.length === 0) continue
       const delivered = this.#deliver(name, chunk)
+      if (name === 'stderr') this.hasFullHeap ||= reportsFullHeap(chunk)
       if (name === 'stderr') contain(loggingUnit, () => this.onStderr?.(chunk))
       await delivered
     }

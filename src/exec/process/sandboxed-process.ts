@@ -134,6 +134,7 @@ export class SandboxedProcess implements MeasuredProcess {
         },
       ])
       await this.#release()
+      if (spec.hasStdin && exit.signal !== null && this.child.hasFullHeap) this.#isOverMemory = true
       const nodeMemory = this.#isOverMemory ? undefined : this.#nodeMemory
       return { ...exit, outOfMemory: this.#isOverMemory, ...(nodeMemory && { nodeMemory }) }
     })

@@ -6,8 +6,11 @@ import type { BundleManifest, NodeSupport } from './manifest.ts'
 /** The command version from which the manifest of a function has `node`. */
 export const functionsOnNodeSince = 12
 
+/** The entry that runs a script in the format `default` once for each call. */
+export const stdioAdapterPath = 'fnd-stdio.mjs'
+
 /** Older versions lack the module hooks that the runtime needs. */
-const oldestNode = '>=20.6'
+const oldestNode = '>=20.10'
 
 /** Joins ranges that a version must all fit, which the syntax of ranges cannot always express. */
 export const rangeConjunction = ' and '
@@ -37,6 +40,7 @@ export function nodeRangeOf(
 /** Why `runtime` has no effect on a function with this code; undefined if it has. */
 export function whyNotOnNode(manifest: BundleManifest): string | undefined {
   if (manifest.kind !== 'module') return 'it applies only to JavaScript'
+  if (manifest.entry === stdioAdapterPath) return 'it does not apply to the format default'
   if (manifest.node === undefined)
     return 'the code was not deployed for Node; deploy it again once fnd is upgraded everywhere'
   return manifest.node.lacks && `Node lacks ${manifest.node.lacks}`

@@ -107,12 +107,17 @@ describe.each(nodeSpecs)('%s', spec => {
       export default async word => {
         if (word === 'wait') await new Promise(() => setInterval(() => {}, 1000))
         while (word === 'grow') kept.push(Buffer.alloc(2 ** 20, 1))
+        while (word === 'collect') kept.push({ text: String(Math.random()) })
         return 'fine'
       }`
     const fn = await deploy('greedy.mjs', code, '--timeout', '5')
     expect((await fn.post('wait')).status).toBe(504)
-    const grown = await fn.post('grow')
-    expect([grown.status, await grown.text()]).toEqual([502, expect.stringMatching(/memory/)])
+    await command(fnd, 'fns', 'update', 'default/greedy', '--timeout', '120')
+    // The kernel enforces the limit on buffers, and Node itself the one on its heap.
+    for (const word of ['grow', 'collect']) {
+      const grown = await fn.post(word)
+      expect([grown.status, await grown.text()]).toEqual([502, expect.stringMatching(/memory/)])
+    }
     expect(await (await fn.post('')).text()).toBe('fine')
   })
 

@@ -83,7 +83,7 @@ const functionHints = [
   ['volume-full', 'make room on that disk first; see fnd status'],
   [/out of memory/, 'raise its limit with --memory'],
   [
-    /\bBun is not defined\b|Received protocol 'bun:'|Cannot find (?:package|module) 'bun\b/,
+    /\b(?:Bun|Worker) is not defined\b|(?:protocol|package|module) 'bun[:']/,
     "Node lacks Bun's APIs: use Node's, or pass --runtime embedded",
   ],
   [

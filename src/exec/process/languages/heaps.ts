@@ -44,3 +44,8 @@ export function withoutJavaNotice(chunk: Uint8Array): Uint8Array {
   const isNotice = javaNotice.every((byte, at) => chunk[at] === byte)
   return isNotice ? chunk.subarray(chunk.indexOf(0x0a) + 1) : chunk
 }
+
+/** Node prints this and aborts at the limit of its heap, before the kernel would kill it. */
+export function reportsFullHeap(chunk: Uint8Array): boolean {
+  return Buffer.prototype.includes.call(chunk, 'JavaScript heap out of memory')
+}
