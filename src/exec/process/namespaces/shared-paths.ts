@@ -29,6 +29,9 @@ const varPaths = [
   ...['/var/lib/libreoffice', '/var/spool/libreoffice'],
 ]
 
+/** The coarsest timestamps of a file system on which /etc may be. */
+const timestampStepMs = 2000
+
 export interface SharedPath {
   /** Where instances see it. */
   readonly path: string
@@ -48,6 +51,7 @@ export interface SharedPathsOptions {
 export class SharedPaths {
   readonly #options: SharedPathsOptions
   readonly #reported = new Set<string>()
+  #listed: { readonly changedMs: number; readonly etc: EtcListing } | undefined
 
   /** Throws `StartError` if a given path leads to something that must not be shared. */
   constructor(options: SharedPathsOptions) {
@@ -65,7 +69,7 @@ export class SharedPaths {
   /** The paths that exist now, without those that another one or a system directory contains. */
   list(which: 'all' | 'built-in' = 'all'): SharedPath[] {
     const given = which === 'all' ? this.#options.given.filter(path => this.#isShared(path)) : []
-    const found = [...new Set([...builtInPaths(), ...given])].flatMap(path => {
+    const found = [...new Set([...this.#builtInPaths(), ...given])].flatMap(path => {
       const stats = statOf(path)
       return stats ? { path, source: realpathSync(path), isDirectory: stats.isDirectory() } : []
     })
@@ -82,13 +86,22 @@ export class SharedPaths {
    */
   stamp(): string {
     let stamp = ''
-    for (const path of [...builtInPaths(), ...this.#options.given]) {
+    for (const path of [...this.#builtInPaths(), ...this.#options.given]) {
       const stats = statOf(path)
       if (stats === undefined) continue
       // A mount shows the changes inside a directory.
       stamp += `${path} ${stats.ino} ${stats.isDirectory() ? stats.birthtimeMs : stats.ctimeMs},`
     }
     return stamp
+  }
+
+  /** Lists /etc only after a change. A recent time could also be that of the next change. */
+  #builtInPaths(): string[] {
+    const changedMs = statOf('/etc')?.ctimeMs ?? 0
+    const etc = this.#listed?.changedMs === changedMs ? this.#listed.etc : listEtc()
+    if (Date.now() - changedMs > timestampStepMs) this.#listed = { changedMs, etc }
+    const php = etc.hasPhp ? phpEtcNames().map(name => `/etc/${name}`) : []
+    return [...etc.paths, ...php, ...varPaths]
   }
 
   /** A path is checked again at each use, because a link may have changed since the start. */
@@ -112,16 +125,21 @@ export class SharedPaths {
   }
 }
 
-/** One listing of /etc rules out most names, which is faster than a `stat` of each. */
-function builtInPaths(): string[] {
+interface EtcListing {
+  readonly paths: readonly string[]
+  readonly hasPhp: boolean
+}
+
+/** The listing rules out most names, which saves a `stat` of each at every start. */
+function listEtc(): EtcListing {
   const names = new Set(ignoreCodes(['ENOENT'], () => readdirSync('/etc')))
-  const versioned = [...names].filter(name => versionedEtcName.test(name))
-  const hasPhp = names.has('php') || names.has('php.ini') || names.has('php.d')
-  return [
-    ...etcNames.filter(({ top }) => names.has(top)).map(({ path }) => path),
-    ...[...versioned, ...(hasPhp ? phpEtcNames() : [])].map(name => `/etc/${name}`),
-    ...varPaths,
-  ]
+  return {
+    paths: [
+      ...etcNames.filter(({ top }) => names.has(top)).map(({ path }) => path),
+      ...[...names].filter(name => versionedEtcName.test(name)).map(name => `/etc/${name}`),
+    ],
+    hasPhp: ['php', 'php.ini', 'php.d'].some(name => names.has(name)),
+  }
 }
 
 function statOf(path: string): Stats | undefined {
