@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import { chownSync, mkdirSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { openV2 } from '../../../src/exec/process/cgroups/v2.ts'
 import { dirs } from '../../exec/process/process-life-setup.ts'
 
@@ -38,4 +38,18 @@ test.each<[string, string, (dir: string) => void]>([
   prepare(group.dir)
   expect(openV2(group, 'fnd-a').hasMemory).toBe(true)
   expect(await Bun.file(join(group.dir, 'main/cpu.weight')).text()).toBe('400')
+})
+
+test("a spare's limit on processes and its refused forks follow it to its app", async () => {
+  const cgroups = openV2(groupNamed('functions'), 'fnd-a')
+  const group = await cgroups.create('i1', 1024, undefined)
+  const fileOf = (name: string) => join(dirname(group.pidsEventsPath ?? ''), name)
+  const files = { 'memory.stat': '', 'cgroup.procs': '', 'pids.events': 'max 2\n' }
+  for (const [name, text] of Object.entries(files)) writeFileSync(fileOf(name), text)
+  group.limitPids(40)
+  await group.moveToApp('shop')
+  expect(group.pidsEventsPath).toContain('shop')
+  expect(await Bun.file(fileOf('pids.max')).text()).toBe('40')
+  writeFileSync(fileOf('pids.events'), 'max 3\n')
+  expect(group.refusedForks()).toBe(5)
 })
