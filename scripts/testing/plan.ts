@@ -77,6 +77,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'system/node/',
     'long/forms',
     'functions/languages',
+    'functions/packages',
     'shared/apps',
   ],
   status: ['cluster/status', 'upgrade/status-versions'],
