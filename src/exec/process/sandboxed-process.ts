@@ -115,9 +115,9 @@ export class SandboxedProcess implements MeasuredProcess {
       void this.#releaseHost()
       throw cause
     }
-    // The caller of `fnd exec` gets the command's own output only.
-    if (spec.owner !== undefined && spec.stdio === undefined) this.#watchLimits(spec.owner, spec)
     this.#joined = this.#killOnFailure(async () => {
+      // The caller of `fnd exec` gets the command's own output only.
+      if (spec.owner !== undefined && spec.stdio === undefined) this.#watchLimits(spec.owner, spec)
       raiseOomScore(this.child.pid, spec.oomScore ?? oomScores.instance)
       if (cgroup === undefined) await this.#join(spec.owner)
       this.#limitCpu(spec.owner)
