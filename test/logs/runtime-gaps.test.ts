@@ -73,7 +73,7 @@ describe('the log of an instance', () => {
     [embedded, 'stdout', '{"level":50,"err":{"message":"Unknown cipher"}}', 1],
     [embedded, 'stdout', '{"level":30,"msg":"Unknown cipher"}', 0],
     [embedded, 'stdout', error, 0],
-    [{ ...embedded, service: { runtime: 'node' } }, 'stderr', error, 0],
+    [{ ...embedded, nodeRange: '*' }, 'stderr', error, 0],
     [{ image: 'node:22' }, 'stderr', error, 0],
   ])('of %j that repeats on %s %p has %d hints', async (spec, stream, line, count) => {
     const limits = { callLogBytesMax: 1000, logBytesMax: 2 ** 20 }
@@ -87,16 +87,20 @@ describe('the log of an instance', () => {
   })
 })
 
-test('a failed call, a failed start and a web service point to Node', async () => {
+test('a failed call, a failed start and a web service point to Node, unless they run there', async () => {
   const fnd = await openServer()
   await using _ = { [Symbol.asyncDispose]: () => fnd.close() }
   using user = new InProcessWorkspace(fnd, {
     'call.js': `export default () => ${ed448}`,
     'start.js': `${ed448}\nexport default () => 'never'`,
+    'misspelt.js': `import { createCipheriv } from 'node:crypto'
+      export default () => createCipheriv('chacha', 'key', 'nonce')`,
     'web/Procfile': 'web: node web.cjs',
     'web/web.cjs': `try { ${ed448} } catch (error) { console.error(error) }
       require('node:http').createServer((_, response) => response.end()).listen(process.env.PORT)`,
   })
+  await user.ok('deploy misspelt.js --app gaps --runtime node')
+  await user.fails('call gaps/misspelt')
   await user.ok('deploy call.js --app gaps')
   await user.fails('call gaps/call')
   await user.fails('deploy start.js --app gaps')
@@ -105,4 +109,7 @@ test('a failed call, a failed start and a web service point to Node', async () =
   const hints = async () =>
     (await user.ok('logs gaps')).split('\n').filter(one => one.includes(certain))
   await until(async () => (await hints()).length === 3, 'each log has its hint')
+  const onNode = await user.ok('logs gaps/misspelt')
+  expect(onNode).toContain('Unknown cipher')
+  expect(onNode).not.toContain('--runtime node')
 })

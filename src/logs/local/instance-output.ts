@@ -10,7 +10,7 @@ export type LineCopy = (line: NewLine) => void
 /** What the log needs to know of an instance or another process. */
 export type OutputSource = LogSource &
   LineOrigin &
-  Partial<Pick<FnSpec, 'image' | 'volume' | 'isService' | 'service'>>
+  Partial<Pick<FnSpec, 'image' | 'volume' | 'isService' | 'nodeRange'>>
 
 export const recordSeparator = 0x1e
 const unitSeparator = 0x1f
@@ -99,10 +99,10 @@ export class InstanceOutput {
     this.stderr = state('stderr')
   }
 
-  describeAs({ process, version, isService = false, image, service }: OutputSource): void {
+  describeAs({ process, version, isService = false, image, nodeRange }: OutputSource): void {
     this.origin = { process, version }
     this.isService = isService
-    this.mayHintAtNode = image?.startsWith('bundle:') === true && service?.runtime !== 'node'
+    this.mayHintAtNode = image?.startsWith('bundle:') === true && nodeRange === undefined
   }
 
   lineOf(callId: string, stream: Stream, timeMs: number, bytes: Uint8Array): NewLine {

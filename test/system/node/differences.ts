@@ -1,5 +1,5 @@
 /**
- * What the embedded runtime observes instead of Node's result. The outer keys are the rows of
+ * What a sample observes under fnd instead of Node's result. The outer keys are the rows of
  * docs/reference/node-differences.md, and the inner keys name a sample and its probe.
  */
 export type Differences = Readonly<Record<string, Readonly<Record<string, unknown>>>>
@@ -60,10 +60,12 @@ export const inFunctionsAndServices: Differences = {
     'crypto-keys.x448': unknownKeyType,
     'crypto-keys.smallDhGroup': throws('Error ERR_CRYPTO_UNKNOWN_DH_GROUP'),
   },
-  'Flags and limits': {
+  Flags: {
     'command-line.permission': 'written\n',
     'command-line.frozenIntrinsics': 'false\n',
     'command-line.disableProto': 'true\n',
+  },
+  'On both runtimes': {
     'isolation.threadMemoryLimit': accepted,
   },
   JavaScript: {
@@ -99,11 +101,19 @@ export const inFunctionsAndServices: Differences = {
   },
 }
 
+/** fnd's flags for the sizes of the heap and of a request's head also apply to Node. */
+export const inFunctionsOnNode: Differences = {
+  'On both runtimes': {
+    'http-server-limits.defaultHeaderSize': 'HTTP/1.1 200 OK',
+    'isolation.threadMemoryLimit': accepted,
+  },
+}
+
 export const onlyInFunctions: Differences = {
   'Compressed responses': {
     'fetch-bodies.contentEncoding': ['text', null],
   },
-  'Request headers': {
+  'On both runtimes': {
     'http-server-limits.defaultHeaderSize': 'HTTP/1.1 200 OK',
   },
 }

@@ -5,7 +5,12 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { readdirSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { type Differences, inFunctionsAndServices, onlyInFunctions } from './differences.ts'
+import {
+  type Differences,
+  inFunctionsAndServices,
+  inFunctionsOnNode,
+  onlyInFunctions,
+} from './differences.ts'
 import { type Lab, type Observations, openLab, samplesDir } from './lab.ts'
 
 setDefaultTimeout(600_000)
@@ -41,14 +46,16 @@ function expectedOf(name: string, reference: Observations, ...lists: Differences
 }
 
 test.each(samples)('%s', async name => {
-  const [reference, embedded, service] = await Promise.all([
+  const [reference, embedded, onNode, service] = await Promise.all([
     lab.onNode(name),
     lab.asFunction(name, 'embedded'),
+    lab.asFunction(name, 'node'),
     lab.inService(name),
   ])
   expect(Object.keys(reference).length).toBeGreaterThan(2)
   expect(JSON.stringify(reference)).not.toContain('"unexpected"')
-  expect({ embedded, service }).toEqual({
+  expect({ embedded, onNode, service }).toEqual({
+    onNode: expectedOf(name, reference, inFunctionsOnNode),
     embedded: expectedOf(name, reference, inFunctionsAndServices, onlyInFunctions),
     service: expectedOf(name, reference, inFunctionsAndServices),
   })
@@ -59,10 +66,7 @@ test('each listed difference has a sample, and a row in the manual', () => {
   const rows = readFileSync(page, 'utf8')
     .replaceAll('`', '')
     .match(/(?<=^\| ).*?(?= \|)/gm)
-  for (const row of Object.keys({ ...inFunctionsAndServices, ...onlyInFunctions })) {
-    expect(rows).toContain(row)
-  }
-  for (const { sample } of entriesOf(inFunctionsAndServices, onlyInFunctions)) {
-    expect(samples).toContain(sample)
-  }
+  const lists = [inFunctionsAndServices, onlyInFunctions, inFunctionsOnNode]
+  for (const row of lists.flatMap(Object.keys)) expect(rows).toContain(row)
+  for (const { sample } of entriesOf(...lists)) expect(samples).toContain(sample)
 })
