@@ -280,23 +280,28 @@ export class CallOutput implements OutputSink {
     state.begunIn = undefined
     const kept = withoutPreloadFrames(text)
     if (kept !== undefined) this.#keep(instance, state, kept)
-    if (state.stream === 'stderr') this.#hintAtVolume(instance, state, text)
-    if (instance.mayHintAtNode) this.#hintAtNode(instance, state, text)
+    if (state.stream === 'stderr' || isLoggedError(text)) this.#addHints(instance, state, text)
   }
 
-  #hintAtNode(instance: InstanceOutput, state: StreamState, line: Uint8Array): void {
-    if (state.stream === 'stdout' && !isLoggedError(line)) return
-    const hint = nodeHintFor(decoder.decode(line.subarray(0, scannedLengthMax)))
+  #addHints(instance: InstanceOutput, state: StreamState, bytes: Uint8Array): void {
+    if (instance.mounted === undefined && !instance.mayHintAtNode) return
+    const line = decoder.decode(bytes.subarray(0, scannedLengthMax))
+    if (state.stream === 'stderr') this.#hintAtVolume(instance, state, line)
+    if (instance.mayHintAtNode) this.#hintAtNode(instance, state, line)
+  }
+
+  #hintAtVolume(instance: InstanceOutput, state: StreamState, line: string): void {
+    if (instance.mounted === undefined || instance.hintedCallId === state.callId) return
+    const hint = volumeHintFor(line, instance.mounted)
     if (hint === undefined) return
-    instance.mayHintAtNode = false
+    instance.hintedCallId = state.callId
     this.#keep(instance, state, encoder.encode(hint))
   }
 
-  #hintAtVolume(instance: InstanceOutput, state: StreamState, line: Uint8Array): void {
-    if (instance.mounted === undefined || instance.hintedCallId === state.callId) return
-    const hint = volumeHintFor(decoder.decode(line.subarray(0, scannedLengthMax)), instance.mounted)
+  #hintAtNode(instance: InstanceOutput, state: StreamState, line: string): void {
+    const hint = nodeHintFor(line)
     if (hint === undefined) return
-    instance.hintedCallId = state.callId
+    instance.mayHintAtNode = false
     this.#keep(instance, state, encoder.encode(hint))
   }
 
