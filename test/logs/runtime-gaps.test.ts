@@ -87,7 +87,7 @@ describe('the log of an instance', () => {
   })
 })
 
-test('a failed call, a failed start and a web service point to Node, unless they run there', async () => {
+test('calls, failed starts and services point to Node, unless they run there', async () => {
   const fnd = await openServer()
   await using _ = { [Symbol.asyncDispose]: () => fnd.close() }
   using user = new InProcessWorkspace(fnd, {
