@@ -13,7 +13,12 @@ import { reportFault, type Unit } from '../base/faults.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { withTimeout } from '../base/time/wait.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
-import { ActiveCall, type CallRequest, instanceHeader } from './calls/active-call.ts'
+import {
+  ActiveCall,
+  type CallRequest,
+  instanceHeader,
+  type RunningInstance,
+} from './calls/active-call.ts'
 import { type CallOutcome, codeOf, verdictOf } from './calls/call.ts'
 import { type CallEnd, endOf, errorOfFailure } from './calls/call-end.ts'
 import { CallList } from './calls/call-list.ts'
@@ -182,6 +187,17 @@ export class Runner {
     this.#calls.delete(call)
     call.slot = 0
     this.#place(call, this.#now())
+  }
+
+  placeElsewhere(call: ActiveCall, running: RunningInstance): void {
+    this.#guard(call, () => {
+      running.isUnfit = true
+      this.#slots.release(running.id, 0, 'unfit', this.#now())
+      this.#options.instances.end(running.name, call.id)
+      this.#options.calls.recalled?.(call)
+      this.#placeAgain(call)
+      this.pool.applyEffectsSoon()
+    })
   }
 
   /** Withdraws a waiting call. False if it already has a slot or has finished. */

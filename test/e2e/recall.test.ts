@@ -74,3 +74,17 @@ test.each([
   expect(responses).toEqual([...Array(5).fill('echo'), 'begun 1'])
   expect(await stats()).toMatchObject({ Queue: 0, Running: 0 })
 })
+
+test('a call that a runtime does not accept runs on a new instance', async () => {
+  const code = `import { createServer } from 'node:http'
+    const instance = crypto.randomUUID()
+    setInterval(() => {}, 1000)
+    const server = createServer((_, response) => {
+      server.close()
+      response.setHeader('connection', 'close').end(instance)
+    }).listen(3000)`
+  const url = await deployFiles(fnd, { 'closing.mjs': code }, 'closing.mjs')
+  const responses = [await fetch(url), await fetch(url)]
+  expect(responses.map(({ status }) => status)).toEqual([200, 200])
+  expect(new Set(await Promise.all(responses.map(one => one.text()))).size).toBe(2)
+})

@@ -7,7 +7,11 @@ import { FnMetrics } from '../../src/metrics/fn-metrics.ts'
 const spec = { fnId: 'f', key: 'k1' } as FnSpec
 
 function callOf(own: FnSpec): ActiveCall {
-  const keeper = { onResponse: () => undefined, release: () => undefined }
+  const keeper = {
+    onResponse: () => undefined,
+    release: () => undefined,
+    placeElsewhere: () => undefined,
+  }
   const request = {
     headers: '',
     body: null,

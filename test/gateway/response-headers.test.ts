@@ -14,7 +14,11 @@ const asker = {
 }
 
 function aCall(id: string, queueMs: number): ActiveCall {
-  const keeper = { onResponse: () => undefined, release: () => undefined }
+  const keeper = {
+    onResponse: () => undefined,
+    release: () => undefined,
+    placeElsewhere: () => undefined,
+  }
   const call = new ActiveCall(keeper, id, {} as FnSpec, asker, 10)
   call.run(10 + queueMs, 0, 1)
   call.respondedMs = 20

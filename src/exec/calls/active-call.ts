@@ -114,6 +114,8 @@ export interface RunningInstance {
 interface CallOwner {
   onResponse(call: ActiveCall, response: FnResponse): void
   release(call: ActiveCall, outcome: CallOutcome): void
+  /** The call has left `running`, which no longer accepts connections. */
+  placeElsewhere(call: ActiveCall, running: RunningInstance): void
 }
 
 const outcomeByFailure = {
@@ -175,6 +177,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   /** The request was already notified that the call begins, and is not notified again. */
   wasRecalled = false
   #ticket = 0
+  #isRepeatable = false
   readonly #owner: CallOwner
 
   constructor(owner: CallOwner, id: string, spec: FnSpec, request: CallRequest, arrivedMs: number) {
@@ -193,8 +196,8 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
       trace && request.trigger ? triggerWithTrace(request.trigger, trace) : request.trigger
     const isUpgrade = isHandshake(request)
     // A streamed body cannot be sent again. The frames of a WebSocket are not read yet.
-    const isRepeatable = isUpgrade || request.body === null || request.body instanceof Uint8Array
-    this.#ticket = isRepeatable ? (this.running?.instance?.tickets?.issue() ?? 0) : 0
+    this.#isRepeatable = isUpgrade || request.body === null || request.body instanceof Uint8Array
+    this.#ticket = this.#isRepeatable ? (this.running?.instance?.tickets?.issue() ?? 0) : 0
     const lines = this.#ticket === 0 ? fndHeaders : fndHeaders + ticketLine(this.#ticket)
     if (trigger !== undefined && client.exchangeTrigger !== undefined) {
       return client.exchangeTrigger(lines, trigger, request, this)
@@ -243,13 +246,26 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   recall(): boolean {
     const tickets = this.running?.instance?.tickets
     if (tickets?.isChecked !== true || !tickets.take(this.#ticket)) return false
+    this.#leaveInstance()
+    this.exchange?.abort('aborted')
+    return true
+  }
+
+  #leaveInstance(): void {
     this.requeue()
     this.wasRecalled = true
     this.running = null
     this.slot = 0
     this.deadlineMs = Number.POSITIVE_INFINITY
-    this.exchange?.abort('aborted')
-    return true
+  }
+
+  /**
+   * A crashed runtime refuses connections before its exit is known. Such a call was never sent, so
+   * it may try one other instance.
+   */
+  get #mayTryAnother(): boolean {
+    const isRuntime = this.running?.instance?.tickets !== undefined
+    return isRuntime && this.#isRepeatable && !this.wasRecalled && this.request.pin === undefined
   }
 
   earlyHints(headers: readonly string[]): void {
@@ -272,8 +288,13 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   onExchangeFinished(status: number, failure: ExchangeFailure | null): void {
     this.exchange = null
     // A recalled call has no slot to give back.
-    if (this.running === null) return
-    if (failure !== null) this.running.instance?.tickets?.take(this.#ticket)
+    const { running } = this
+    if (running === null) return
+    if (failure !== null) running.instance?.tickets?.take(this.#ticket)
+    if (failure === 'refused' && this.#mayTryAnother) {
+      this.#leaveInstance()
+      return this.#owner.placeElsewhere(this, running)
+    }
     // An accepted WebSocket counts as a successful call, however it closes.
     if (this.webSocket === 'open') return this.#owner.release(this, 200)
     this.#owner.release(this, failure === null ? status : outcomeOf(status, failure))
