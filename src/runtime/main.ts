@@ -67,4 +67,6 @@ function importForDeno(entry: string): Promise<Exports> {
 
 calls.output.interceptBunConsole()
 calls.output.interceptStreams()
+// A spare has time to load what the first output of a call would otherwise wait for.
+if (process.env.FND_SPARE !== undefined) require('node:util')
 startRuntime(bun, calls)

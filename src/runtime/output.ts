@@ -58,7 +58,8 @@ export class CallOutput {
 
   /** Unlike Node's console, Bun's does not write to the standard streams. */
   interceptBunConsole(): void {
-    const { format } = require('node:util') as typeof import('node:util')
+    // Loading it takes a twentieth of a start without a spare.
+    const format = (...args: unknown[]): string => require('node:util').format(...args)
     const print =
       (fd: 1 | 2) =>
       (...args: unknown[]) => {

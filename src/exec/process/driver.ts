@@ -137,7 +137,9 @@ export class ProcessDriver implements Driver {
       count: options.config.spareRuntimes,
       start: sizeMb =>
         this.#spawn({
-          ...this.#runtimeSpec(undefined, 'host', undefined, { env: bunHeapEnv(sizeMb) }),
+          ...this.#runtimeSpec(undefined, 'host', undefined, {
+            env: { ...bunHeapEnv(sizeMb), FND_SPARE: '1' },
+          }),
           name: this.#newName(),
         }),
       filesStamp: () => host.sandbox.filesStamp(),
