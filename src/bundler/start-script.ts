@@ -21,6 +21,11 @@ export interface StartScript {
 export const runners = ['node', 'bun', 'tsx', 'ts-node', 'nodemon', 'ts-node-dev', 'deno']
 const prefixes = ['cross-env', 'env', 'export', 'set', 'exec', 'npx']
 const loadingFlag = /^(?:-r|--(?:require|import|preload|(?:experimental-)?loader|env-file[\w-]*))$/
+/** Node's flags that change what code loads, may do, or gets as a result. */
+const behaviourFlag = new RegExp(
+  '^(?:-C$|--(?:conditions|expose|permission|openssl|tls|use-|dns|insecure|disable-proto|frozen|' +
+    'preserve-symlinks|experimental-(?!loader|\\w+-types|specifier)))',
+)
 /** Compiler hooks, which the runtime makes unnecessary. */
 const compilers =
   /^(?:ts-node|tsx|esm|tsconfig-paths|source-map-support|esbuild-register|@babel|@swc-node)(?:\/|$)/
@@ -66,6 +71,7 @@ export function startScriptOf(dir: string): StartScript | undefined {
     .filter(name => !(name in env) && name !== 'NODE_OPTIONS')
   for (const [i, flag] of flags.entries()) {
     const specifier = flags[i + 1] ?? ''
+    if (behaviourFlag.test(flag)) ignored.push(flag)
     if (!loadingFlag.test(flag) || compilers.test(specifier)) continue
     if (/env-file|loader/.test(flag)) ignored.push(`${flag} ${specifier}`)
     else preloads.push({ specifier, isRequire: /^-+r/.test(flag) })

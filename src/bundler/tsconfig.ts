@@ -38,6 +38,8 @@ export interface Tsconfig {
   readonly path: string
   readonly text: string
   readonly options: Readonly<Record<string, unknown>>
+  /** The option `module`, which the embedded runtime ignores. */
+  readonly module: string | undefined
   /** Maps an import through `paths`, to absolute paths without extensions. */
   readonly candidates: (specifier: string) => readonly string[]
 }
@@ -63,6 +65,7 @@ export function tsconfigFor(dir: string, cache: Map<string, unknown>): Tsconfig 
   return {
     path: resolve(found.path),
     options,
+    module: found.config.compilerOptions?.module,
     text: `${JSON.stringify({ compilerOptions: options })}\n`,
     candidates: specifier => matcher?.(specifier) ?? [],
   }

@@ -52,7 +52,7 @@ test('a script that runs once for each call warns that it ignores the setting', 
 test('without a fitting Node, a function stays where it ran', async () => {
   const engines = (node: string) => ({ 'package.json': JSON.stringify({ engines: { node } }) })
   using user = new InProcessWorkspace(fnd, { 'a.ts': names, ...engines('>=999') })
-  const warning = /a runs on the embedded runtime, because it needs Node >=999 .*found: \d/
+  const warning = /a runs on the embedded runtime, because it needs Node >=999 on .*found: \d/
   for (const line of ['deploy a.ts --app unfit', 'fns update unfit/a']) {
     expect(await user.run(`${line} --runtime node`)).toMatchObject({
       code: 0,
@@ -77,7 +77,9 @@ functions:
   setting: { code: a.ts, runtime: node, annotations: { fnd.io/runtime: node } }
 `,
   })
-  expect((await user.run('deploy shop')).stderr).not.toContain('warning')
+  const { stderr } = await user.run('deploy shop')
+  expect(stderr).not.toContain('warning')
+  expect(stderr.match(/\w+(?=: "runtime: node" names Fn's language)/g)).toEqual(['language'])
   expect(await runtimeOf(user, 'yaml/language')).toBe('embedded')
   expect(await runtimeOf(user, 'yaml/setting')).toBe('node')
 

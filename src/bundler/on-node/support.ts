@@ -1,22 +1,23 @@
 /** Reads from a function's code what the host's Node needs to run it, for the manifest. */
 
 import { readFileSync } from 'node:fs'
-import { dirname, extname, resolve } from 'node:path'
-import { parse } from 'acorn'
+import { dirname, resolve } from 'node:path'
+import { type Options, parse } from 'acorn'
 import type { NodeSupport } from '../../model/manifests/manifest.ts'
 import { isDeclaredEsm } from '../../runtime/on-node/compiler/module-type.ts'
-import { compiledExtensions } from '../../runtime/on-node/compiler/protocol.ts'
 import { packageName } from '../../runtime/packages/resolver.ts'
 import { relativePath, slashed } from '../platform.ts'
 import { manifestOf } from '../trace/package-json.ts'
 import { installedAt } from '../trace/packages.ts'
 import type { Traced } from '../trace/trace.ts'
+import { tsconfigFor } from '../tsconfig.ts'
+import { expectsCommonJs, isCompiled } from './common-js.ts'
 import { embeddedFeatureIn } from './embedded-features.ts'
 
 /** The imported file for each specifier. */
 type Imports = ReadonlyMap<string, string>
 
-/** `roots` are the files that the runtime itself loads: the entry, a launcher and preloads. */
+/** The runtime itself loads `roots`: first the entry, then any launcher and preloads. */
 export function nodeSupportOf(project: string, roots: string[], traced: Traced): NodeSupport {
   const importsByFile = importsByFileOf(traced)
   const importsOf = (file: string): Imports => importsByFile.get(file) ?? new Map()
@@ -36,6 +37,7 @@ export function nodeSupportOf(project: string, roots: string[], traced: Traced):
   return {
     ...(typeof range === 'string' && range.trim() !== '' && { range }),
     ...(needsLoader && { needsLoader }),
+    ...(runsAsCommonJs(roots[0] ?? '', traced) && { commonJs: true }),
     ...(lacks && { lacks }),
   }
 }
@@ -49,8 +51,11 @@ function importsByFileOf({ resolved }: Traced): ReadonlyMap<string, Imports> {
   return all
 }
 
-function isCompiled(file: string): boolean {
-  return compiledExtensions.includes(extname(file))
+/** CommonJS has no `await` outside a function, so code with that stays in ES modules. */
+function runsAsCommonJs(entry: string, { own }: Traced): boolean {
+  if (!expectsCommonJs(entry, tsconfigFor(dirname(entry), new Map()))) return false
+  const withoutAwait = { sourceType: 'commonjs', allowImportExportEverywhere: true } as const
+  return own.entries().every(([file, code]) => !isCompiled(file) || parses(code, withoutAwait))
 }
 
 /** Whether Node runs the file without fnd's loader. A wrong `false` only slows the start down. */
@@ -58,7 +63,9 @@ function isPlain(file: string, imports: Imports): boolean {
   if (isCompiled(file)) return false
   const text = readFileSync(file, 'utf8')
   const isEsm = isDeclaredEsm(file)
-  if (!parses(text, isEsm) || (isEsm && usesCommonJsNames(text))) return false
+  // This fails for JSX, and for `import` in a file that Node takes for CommonJS.
+  const isValid = parses(text, { sourceType: isEsm ? 'module' : 'commonjs' })
+  if (!isValid || (isEsm && usesCommonJsNames(text))) return false
   return imports.entries().every(([specifier, found]) => {
     if (specifier.startsWith('#')) return true
     const isPath = /^[./]/.test(specifier)
@@ -70,10 +77,9 @@ function isPlain(file: string, imports: Imports): boolean {
   })
 }
 
-/** False for JSX, and for `import` in a file that Node takes for CommonJS. */
-function parses(text: string, isEsm: boolean): boolean {
+function parses(text: string, options: Partial<Options>): boolean {
   try {
-    parse(text, { ecmaVersion: 'latest', sourceType: isEsm ? 'module' : 'commonjs' })
+    parse(text, { ecmaVersion: 'latest', ...options })
     return true
   } catch (error) {
     if (error instanceof SyntaxError) return false

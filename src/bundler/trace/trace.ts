@@ -12,6 +12,7 @@ import { packageName, type Resolved } from '../../runtime/packages/resolver.ts'
 import { substitutes } from '../../runtime/packages/substitutes.ts'
 import { withoutWebWorker } from '../../runtime/packages/web-worker.ts'
 import { filesIn, isInDataDir, isPrivate } from '../files.ts'
+import { expectsCommonJs, isCompiled } from '../on-node/common-js.ts'
 import { ignoresCase, isMiscased, slashed } from '../platform.ts'
 import { isCompiledBy, type Tsconfig, tsconfigFor } from '../tsconfig.ts'
 import { filesReferencedBy } from './assets.ts'
@@ -378,6 +379,8 @@ class Tracer {
     const request = { specifier, dir: dirname(from), isRequire }
     const byBun = this.#resolver.resolveAsBun(request)
     this.#alternatives.push(...this.#resolver.resolveAsNode(request))
+    if (!isRequire && isCompiled(from) && expectsCommonJs(from, this.#tsconfigOf(request.dir)))
+      this.#alternatives.push(...this.#resolver.resolveAsNode({ ...request, isRequire: true }))
     const override = this.#isPatching ? this.#resolver.override(request) : undefined
     if (override === undefined) return byBun
     this.needsPreload = true

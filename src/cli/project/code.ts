@@ -1,7 +1,7 @@
 /** Builds the code of a project's function: a bundle, an existing image, or a built image. */
 
 import { existsSync, realpathSync } from 'node:fs'
-import { dirname, join, resolve, sep } from 'node:path'
+import { basename, dirname, join, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { type BundleContent, notFoundNote } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, withoutFiles } from '../../bundler/content.ts'
@@ -265,6 +265,7 @@ async function fromFiles(job: CodeJob): Promise<FnCode> {
   const format = job.annotations[formatKey] === undefined ? '' : 'http-stream'
   const { kind } = content.manifest
   const runtime = kind === 'service' ? job.annotations[runtimeSetting] : functionRuntimeOf(job)
+  if (kind === 'module' && runtime === undefined) noteLanguageField(job)
   const annotations = {
     [digestKey]: '',
     [sourceHashKey]: '',
@@ -273,6 +274,15 @@ async function fromFiles(job: CodeJob): Promise<FnCode> {
     ...((kind === 'service' || kind === 'module') && { [runtimeSetting]: runtime }),
   }
   return { code: { content }, annotations }
+}
+
+/** Fn has no functions in app.yaml, so the author may have meant the setting. */
+function noteLanguageField({ session, fn }: CodeJob): void {
+  if (fn.fields.runtime !== 'node' || !basename(fn.file).startsWith('app.')) return
+  session.terminal.note(
+    `${fn.name}: "runtime: node" names Fn's language; to run on the server's Node, ` +
+      `give the function the annotation "${runtimeSetting}: node"`,
+  )
 }
 
 /** In a function's YAML, `runtime: node` names Fn's language, and so does not ask for Node. */

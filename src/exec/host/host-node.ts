@@ -75,12 +75,17 @@ export function missingNodeText(
   versions: (string | undefined)[],
 ): string {
   const found = [...new Set(versions.filter(Boolean))].join(', ') || 'none'
-  return `it needs Node${range ? ` ${range}` : ''} on the server's PATH (found: ${found})`
+  // A further range is named only if it has ruled a version out.
+  const rulesOut = (part: string) => versions.some(one => one && !fitsNode(one, part))
+  const parts = range?.split(rangeConjunction).filter((part, at) => at === 0 || rulesOut(part))
+  const wanted = parts ? `Node ${parts.join(rangeConjunction)}` : 'Node'
+  return `it needs ${wanted} on the server's PATH (found: ${found})`
 }
 
 export function noNodeError(range: string | undefined, versions: (string | undefined)[]): FndError {
   const reason = missingNodeText(range, versions)
   return new FndError('init-failed', {
+    message: 'The function cannot start',
     detail: `${reason}; install it, or use --runtime embedded`,
     failure: { cause: 'no-runtime', reason, output: '' },
   })

@@ -71,6 +71,7 @@ export class NodeLauncher {
     const env = withHeapSizes({ ...defaults, ...manifest.env, ...spec.env }, spec.memoryMb)
     const loader = pathToFileURL(join(sandbox.binDir, nodeFileNames.loader))
     loader.searchParams.set('fnd', sandbox.fndPath)
+    if (manifest.node?.commonJs) loader.searchParams.set('commonJs', '1')
     const argv = [
       path,
       headSizeFlag(requestHeadBytesMax),

@@ -74,6 +74,8 @@ export interface NodeSupport {
   readonly range?: string
   /** Node cannot load the code by itself, as with TypeScript. */
   readonly needsLoader?: true
+  /** TypeScript is compiled to CommonJS, except where package.json asks for ES modules. */
+  readonly commonJs?: true
   /** What the code uses that only the embedded runtime has, and where. */
   readonly lacks?: string
 }
@@ -206,12 +208,13 @@ function functionFrom(fields: Record<string, unknown>): Manifest {
 }
 
 function nodeSupportFrom(value: unknown): NodeSupport {
-  const { range = '', lacks = '', needsLoader } = Object(value)
+  const { range = '', lacks = '', needsLoader, commonJs } = Object(value)
   if (!(value instanceof Object) || typeof range !== 'string' || typeof lacks !== 'string')
     throw invalid('node must be an object, whose range and lacks are strings')
   return {
     ...(range && { range }),
     ...(needsLoader === true && { needsLoader }),
+    ...(commonJs === true && { commonJs }),
     ...(lacks && { lacks }),
   }
 }

@@ -3,7 +3,7 @@
  * without an extension or through `paths`. Node gets this file with `--import`, so threads and
  * forked children have it too. Plain JavaScript runs without it.
  *
- * The query of its URL names fnd's executable, which runs the compiler.
+ * The query of its URL names fnd's executable, which runs the compiler, and has its options.
  */
 import Module, { type LoadFnOutput, type ResolveFnOutput } from 'node:module'
 import { fileURLToPath, pathToFileURL } from 'node:url'
@@ -15,7 +15,8 @@ const { searchParams } = new URL(import.meta.url)
 
 function compilerFor(kind: LoadKind): Compiler {
   const script = fileURLToPath(new URL(nodeFileNames.compiler, import.meta.url))
-  return new Compiler(searchParams.get('fnd') ?? '', script, kind)
+  const commonJs = searchParams.has('commonJs')
+  return new Compiler(searchParams.get('fnd') ?? '', script, { kind, commonJs })
 }
 
 const compiler = compilerFor('import')
@@ -47,16 +48,24 @@ function withJsonType(resolved: ResolveFnOutput, context: HookContext): ResolveF
 /** Undefined for a module that Node can load by itself. */
 function loadCompiled(url: string, context: HookContext): LoadFnOutput | undefined {
   const file = sourceAt(url)
-  const { code, format } = (file && compiler.load(file)) || {}
+  const { code, format, exports = [] } = (file && compiler.load(file)) || {}
   if (code === undefined) return undefined
   if (format === 'module') return { format, source: code, shortCircuit: true }
   if (new Set(context.conditions).has('require'))
     return { format, source: code, shortCircuit: true }
-  // Loaded as by `require`, the module has the whole CommonJS API, and only one instance.
+  return { format: 'module', source: wrapperOf(file ?? '', exports), shortCircuit: true }
+}
+
+/** An ES module that loads a file as `require` does, which gives it the whole CommonJS API. */
+function wrapperOf(file: string, exports: readonly string[]): string {
   const path = JSON.stringify(file)
-  const source = `import Module from 'node:module'
-    export default Module._load(${path}, null, ${mainFileCode} === ${path})`
-  return { format: 'module', source, shortCircuit: true }
+  const names = exports.map(name => JSON.stringify(name))
+  return [
+    `import Module from 'node:module'`,
+    `const all = Module._load(${path}, null, ${mainFileCode} === ${path})`,
+    ...names.map((name, at) => `const _${at} = all[${name}]; export { _${at} as ${name} }`),
+    exports.includes('default') ? '' : 'export default all',
+  ].join('\n')
 }
 
 type Next<T> = (name: string, context: HookContext) => T

@@ -16,6 +16,7 @@ function supportOf(files: Files) {
 }
 
 const old = { 'node_modules/old/index.js': '', 'node_modules/old/part.js': '' }
+const forBundler = '{"compilerOptions":{"module":"ESNext"}}'
 const asModule = { 'package.json': '{"type":"module"}' }
 
 test.each<[string, Files]>([
@@ -25,7 +26,9 @@ test.each<[string, Files]>([
 ])('Node loads %s by itself', (_, files) => expect(supportOf(files)).toEqual({}))
 
 test.each<[string, Files]>([
-  ['TypeScript', { 'a.ts': 'export default 1' }],
+  ['TypeScript', { 'a.ts': 'export default 1', ...asModule }],
+  ['TypeScript for a bundler', { 'a.ts': '', 'tsconfig.json': forBundler }],
+  ['TypeScript that awaits', { 'a.ts': `import './b'`, 'b.ts': 'try { await f() } catch {}' }],
   ['an imported TypeScript file', { 'a.js': `require('./b')`, 'b.ts': '' }],
   ['import in a CommonJS package', { 'a.js': 'export default 1', 'package.json': '{}' }],
   ['an import without its extension', { 'a.mjs': `import './b'`, 'b.js': '' }],
@@ -41,6 +44,29 @@ test.each<[string, Files]>([
     },
   ],
 ])('%s needs the loader', (_, files) => expect(supportOf(files)).toEqual({ needsLoader: true }))
+
+test('other TypeScript becomes CommonJS, and brings the builds that it then loads', () => {
+  using project = new Project({
+    'a.ts': `import { b } from 'both'; export default async () => await b`,
+    'node_modules/both/package.json': '{"exports":{"import":"./b.mjs","require":"./b.cjs"}}',
+    'node_modules/both/b.mjs': '',
+    'node_modules/both/b.cjs': '',
+  })
+  const { manifest, files } = bundleModule(join(project.dir, 'a.ts'), { supportsNode: true })
+  expect(manifest.node).toEqual({ needsLoader: true, commonJs: true })
+  expect(files.map(({ path }) => path)).toContain('node_modules/both/b.cjs')
+})
+
+test("the start script's flags that change Node's behaviour are reported", () => {
+  const start = 'node --conditions=prod --enable-source-maps --expose-gc a.js'
+  using project = new Project({
+    'a.js': '',
+    'package.json': JSON.stringify({ scripts: { start } }),
+  })
+  expect(bundleModule(join(project.dir, 'a.js')).notes?.join()).toContain(
+    'ignored in the start script: --conditions, --expose-gc;',
+  )
+})
 
 test('the range comes from engines.node', () => {
   const files = { 'a.cjs': '', 'package.json': '{"engines":{"node":">=22"}}' }

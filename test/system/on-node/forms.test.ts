@@ -29,7 +29,8 @@ describe.each([undefined, ...nodeSpecs])('%p', spec => {
   })
   afterAll(() => fnd[Symbol.asyncDispose]())
 
-  test.each(Object.entries(forms))('%s', async (_, form) => {
+  const fitting = Object.entries(forms).filter(([, form]) => spec || !form.isOnlyForNode)
+  test.each(fitting)('%s', async (_, form) => {
     const name = `f${++count}`
     const files = Object.entries(form.files).map(
       ([path, text]) => [`${name}/${path}`, text] as const,

@@ -9,6 +9,8 @@ import type { Files } from '../../e2e/project.ts'
 export interface Form {
   /** The first file is deployed. */
   readonly files: Files
+  /** The embedded runtime does not compile as `tsc` does. */
+  readonly isOnlyForNode?: true
   readonly path?: string
   readonly init?: RequestInit
   readonly status?: number
@@ -291,6 +293,62 @@ const compiled: Record<string, Form> = {
       'node_modules/wrapped/index.js': `exports.__esModule = true; exports.default = 'wrapped'`,
     },
     text: 'old,wrapped,part,other,note',
+  },
+  'TypeScript that is both imported and required': {
+    files: {
+      'main.ts': `import { seen } from './seen'
+        require('./plugin')
+        export default async () => [seen, (await import('./plugin')).name].join()`,
+      'plugin.ts': `import { seen } from './seen'
+        seen.push('registered')
+        export const name = 'plugin'`,
+      'seen.ts': 'export const seen: string[] = []',
+    },
+    text: 'registered,plugin',
+  },
+  'TypeScript in ES modules, which imports from CommonJS': {
+    files: {
+      'main.ts': `import { computed } from 'old'
+        import wrapped from 'wrapped'
+        import { name } from './settings.json'
+        import { isMain } from './tool'
+        const words = await Promise.all([computed, wrapped, name, isMain])
+        export default () => words.join()`,
+      'tool.ts': 'export const isMain = import.meta.main',
+      'settings.json': '{"name":"ada"}',
+      'node_modules/old/index.js': `module.exports = Object.fromEntries([['computed', 'old']])`,
+      'node_modules/wrapped/index.js': `exports.__esModule = true; exports.default = 'wrapped'`,
+    },
+    text: 'old,wrapped,ada,false',
+  },
+  'TypeScript that relies on tsc for cycles, types and star imports': {
+    isOnlyForNode: true,
+    files: {
+      'main.ts': `import { seen } from './metadata'
+        import * as express from 'express'
+        import './order'
+        export { Shape, Role } from './types'
+        export default express().get('/', (_, res) => res.send(seen.join()))`,
+      'metadata.ts': `export const seen: string[] = []
+        export const field = (..._: unknown[]) => {}
+        Object.assign(Reflect, { metadata: (_: string, type: Function) => () => {
+          seen.push(type.name)
+        } })`,
+      'order.ts': `import { field } from './metadata'
+        import { Level, Role } from './types'
+        import { User } from './user'
+        export class Order { @field user: User; @field role: Role; @field level: Level }`,
+      'user.ts': `import { field } from './metadata'
+        import { Order } from './order'
+        export class User { @field order: Order }`,
+      'types.ts': `export interface Shape {}
+        export enum Role { Admin = 'admin' }
+        export enum Level { Low, High }`,
+      'tsconfig.json': JSON.stringify({
+        compilerOptions: { experimentalDecorators: true, emitDecoratorMetadata: true },
+      }),
+    },
+    text: 'Object,User,String,Number',
   },
   'TypeScript in CommonJS, as the main module': {
     files: {

@@ -1,17 +1,17 @@
 /** Runs the compiler from Node, and keeps its results. */
 import { execFileSync } from 'node:child_process'
-import type { CompiledModule, CompileRequest, CompileResponse, LoadKind } from './protocol.ts'
+import type { CompiledModule, CompileOptions, CompileRequest, CompileResponse } from './protocol.ts'
 
 export class Compiler {
   readonly #command: readonly [fndPath: string, ...args: string[]]
-  readonly #kind: LoadKind
+  readonly #options: CompileOptions
   readonly #modules = new Map<string, CompiledModule>()
   /** The results for specifiers that the code computes at run time. */
   readonly #computed = new Map<string, string | undefined>()
 
-  constructor(fndPath: string, script: string, kind: LoadKind) {
+  constructor(fndPath: string, script: string, options: CompileOptions) {
     this.#command = [fndPath, '--no-install', '--no-env-file', script]
-    this.#kind = kind
+    this.#options = options
   }
 
   /** Throws `SyntaxError` for a file that cannot be compiled. */
@@ -33,7 +33,7 @@ export class Compiler {
 
   #run(specifier: string, from: string): string | undefined {
     const [program, ...args] = this.#command
-    const request: CompileRequest = { kind: this.#kind, specifier, from }
+    const request: CompileRequest = { ...this.#options, specifier, from }
     const output = execFileSync(program, [...args, JSON.stringify(request)], {
       // A project's bunfig.toml must not apply. NODE_ENV selects the JSX transform.
       cwd: '/',

@@ -6,18 +6,19 @@
 import { readFileSync } from 'node:fs'
 import { dirname, extname, isAbsolute } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { withTscHelpers } from './helpers.ts'
 import { withInterop } from './interop.ts'
 import { isDeclaredEsm } from './module-type.ts'
-import type { CompiledModule, CompileRequest, CompileResponse, LoadKind } from './protocol.ts'
+import type { CompiledModule, CompileOptions, CompileRequest, CompileResponse } from './protocol.ts'
 import { compiledExtensions, isSource, mainFileCode } from './protocol.ts'
 
-async function respond({ kind, specifier, from }: CompileRequest): Promise<CompileResponse> {
+async function respond({ specifier, from, ...options }: CompileRequest): Promise<CompileResponse> {
   const file = resolve(specifier, from)
   if (file === undefined) return { modules: {} }
   const modules: Record<string, CompiledModule> = {}
   const files = new Set([file].filter(isSource))
   for (const path of files) {
-    modules[path] = await compile(path, kind).catch(error => ({
+    modules[path] = await compile(path, options).catch(error => ({
       error: describeFailure(path, error),
       imports: {},
     }))
@@ -36,17 +37,18 @@ function resolve(specifier: string, from: string): string | undefined {
   }
 }
 
-async function compile(file: string, kind: LoadKind): Promise<CompiledModule> {
-  const { specifiers, isEsm } = scan(file)
+async function compile(file: string, options: CompileOptions): Promise<CompiledModule> {
+  const { specifiers, exports, isEsm } = scan(file)
   const imports: Record<string, string> = {}
   for (const specifier of specifiers) {
     const found = resolve(specifier, file)
     if (found !== undefined) imports[specifier] = found
   }
   if (!isEsm && !compiledExtensions.includes(extname(file))) return { imports }
-  const format = isEsm && kind === 'import' ? 'module' : 'commonjs'
+  const staysEsm = isEsm && options.kind === 'import' && !becomesCommonJs(file, options)
+  const format = staysEsm ? 'module' : 'commonjs'
   const { code, map } = await build(file, format)
-  const needsInterop = (specifier: string) => !isEsModule(imports[specifier])
+  const needsInterop = (specifier: string) => !isEsModule(imports[specifier], options)
   const adapted =
     format === 'module'
       ? withInterop(withMainCheck(code, file), {
@@ -55,26 +57,33 @@ async function compile(file: string, kind: LoadKind): Promise<CompiledModule> {
         })
       : code
   const url = `data:application/json;base64,${Buffer.from(map).toString('base64')}`
-  return { code: `${adapted}\n//# sourceMappingURL=${url}\n`, format, imports }
+  const whole = `${withTscHelpers(adapted)}\n//# sourceMappingURL=${url}\n`
+  return { code: whole, format, exports, imports }
 }
 
-function scan(file: string): { specifiers: string[]; isEsm: boolean } {
+function becomesCommonJs(file: string, { commonJs }: CompileOptions): boolean {
+  return commonJs && compiledExtensions.includes(extname(file)) && !isDeclaredEsm(file)
+}
+
+function scan(file: string): { specifiers: string[]; exports: string[]; isEsm: boolean } {
   const text = readFileSync(file, 'utf8').replace(/^#!/, '//')
   const loader = /\.[cm]?ts$/.test(file) ? 'ts' : file.endsWith('.tsx') ? 'tsx' : 'jsx'
   const transpiler = new Bun.Transpiler({ loader, target: 'node' })
   const imports = transpiler.scanImports(text)
   const specifiers = imports.map(({ path }) => path)
-  if (transpiler.scan(text).exports.length > 0) return { specifiers, isEsm: true }
+  const { exports } = transpiler.scan(text)
+  const found = { specifiers, exports }
+  if (exports.length > 0) return { ...found, isEsm: true }
   // TypeScript may combine `import` with `export =`, which only CommonJS can express.
-  if (/\bmodule\.exports\b|^exports\.|^export\s*=/m.test(text)) return { specifiers, isEsm: false }
+  if (/\bmodule\.exports\b|^exports\.|^export\s*=/m.test(text)) return { ...found, isEsm: false }
   const hasEsmSyntax = /^\s*(?:import\s*[\s{*'"]|export\s)|^(?:\w.*= )?await\b|\bimport\.meta\b/m
-  return { specifiers, isEsm: isDeclaredEsm(file) || hasEsmSyntax.test(text) }
+  return { ...found, isEsm: isDeclaredEsm(file) || hasEsmSyntax.test(text) }
 }
 
 /** True for a module that is built into Node, too. */
-function isEsModule(file: string | undefined): boolean {
+function isEsModule(file: string | undefined, options: CompileOptions): boolean {
   if (file === undefined) return true
-  if (/\.(?:json|node|cjs)$/.test(file)) return false
+  if (/\.(?:json|node|cjs)$/.test(file) || becomesCommonJs(file, options)) return false
   if (!isSource(file) && isDeclaredEsm(file)) return true
   try {
     return scan(file).isEsm

@@ -6,8 +6,13 @@
 /** How a module is being loaded. */
 export type LoadKind = 'import' | 'require'
 
-export interface CompileRequest {
+export interface CompileOptions {
   readonly kind: LoadKind
+  /** See the manifest's `NodeSupport`. */
+  readonly commonJs: boolean
+}
+
+export interface CompileRequest extends CompileOptions {
   /** An absolute path, or what the file `from` imports. */
   readonly specifier: string
   readonly from: string
@@ -17,6 +22,8 @@ export interface CompiledModule {
   /** Absent if Node can run the file as it is. */
   readonly code?: string
   readonly format?: 'module' | 'commonjs'
+  /** The names that the source exports with `export`. */
+  readonly exports?: readonly string[]
   /** Why the file cannot be compiled. */
   readonly error?: string
   /** The file for each specifier, as TypeScript finds it. */
