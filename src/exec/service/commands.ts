@@ -24,9 +24,10 @@ export function writeCommands(dir: string, seenDir: string, fndPath: string): vo
     `command=$(BUN_OPTIONS= ${runner} ${tool} "$@") || exit; eval "$command"; exit`
   const manager = (name: string) => [`any/${name}`, `#!/bin/sh\n${runScript(name)}\n`]
   const files = Object.entries({
+    // The last wrapper of `Bun.serve` is called first, and so can see who has called.
     [preloadName]: `${preloadSource};
-(${serveExportsOnlyAsBun})();
-(${rethrowHandlerErrors})(${cutDestroyedResponses})\n`,
+(${rethrowHandlerErrors})(${cutDestroyedResponses});
+(${serveExportsOnlyAsBun})()\n`,
     'scripts.js': packageManagerSource,
     'any/bun': runtimeScript(fndPath, 'FND_AS_NODE='),
     // Under the name `node`, Bun takes Node's arguments, except these. It ignores NODE_OPTIONS.
