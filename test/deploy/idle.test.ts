@@ -11,12 +11,24 @@ import { Workspace } from './workspace.ts'
 /** About 20 are usual without cgroups. Polling each process takes hundreds. */
 const wakeUpsMax = 60
 
+/** The minor numbers of the cgroup file systems, in hexadecimal as in `fdinfo`. */
+const cgroupDevices = new Set(
+  readFileSync('/proc/self/mountinfo', 'utf8')
+    .matchAll(/^\d+ \d+ 0:(\d+) .* - cgroup2? /gm)
+    .map(([, minor]) => Number(minor).toString(16)),
+)
+
 function watchedTreeKindsOf(pid: number): number {
   const read = (fd: string) => readFileSync(`/proc/${pid}/fdinfo/${fd}`, 'utf8')
   const infos = readdirSync(`/proc/${pid}/fdinfo`).map(fd =>
     ignoreCodes(['ENOENT'], () => read(fd)),
   )
-  return new Set(infos.filter(info => info?.includes('inotify wd:'))).size
+  // `DirectoryWatches` sets the flag IN_ONESHOT, which is the mask's highest bit.
+  const watches = [...new Set(infos)].map(
+    info => /^inotify wd:.* sdev:(\w+) mask:8/m.exec(info ?? '')?.[1],
+  )
+  // As root, fnd also watches the counters of its cgroups.
+  return watches.filter(device => device !== undefined && !cgroupDevices.has(device)).length
 }
 
 test('a service with a volume and workers causes no polling', async () => {
