@@ -43,7 +43,9 @@ export async function withAvailableRuntimes(
   let versions: (string | undefined)[] | undefined
   for (const change of all.flatMap(one => one.fns).filter(isWritten)) {
     const [before, range] = [rangeOf(facts, change.before), rangeOf(facts, change.after)]
-    if (range === undefined || range === before || isRollback(change)) continue
+    // Other settings of a function can still be changed while its Node is missing.
+    const isAffected = range !== before || change.steps.some(({ type }) => type === 'fn.deploy')
+    if (range === undefined || !isAffected || isRollback(change)) continue
     versions ??= await facts.nodeVersions()
     if (versions.some(version => fitsNode(version, range))) continue
     if (before !== undefined) throw noNodeError(range, versions)

@@ -41,6 +41,10 @@ test('the trial and every call go to the node that fits', async () => {
   await fitting.stop()
   const reason = async () => (await user.run('call default/a')).stderr.includes('needs Node 20.x')
   await until(reason, 'the call names what is missing', 60_000)
+  expect(await user.fails('deploy a.ts')).toContain('needs Node 20.x')
+  await user.ok('fns update default/a --timeout 9')
+  await user.ok('fns update default/a --runtime embedded')
+  expect(await user.get('/t/default/a')).toBe('embedded')
 })
 
 test('a function that had the setting under 0.8.0 keeps working without Node', async () => {
