@@ -16,6 +16,8 @@ export interface Load {
   readonly durationMs: number
   /** Requests per second; absent for a closed loop. */
   readonly rate?: number
+  /** Gets the latency of each counted response, so that several loads can be pooled. */
+  readonly onLatency?: (ms: number) => void
 }
 
 export interface LoadResult {
@@ -36,9 +38,15 @@ class Run {
   errors = 0
   isOver = false
   isCounting = false
+  readonly #onLatency: Load['onLatency']
+
+  constructor(onLatency: Load['onLatency']) {
+    this.#onLatency = onLatency
+  }
 
   record(ms: number): void {
     if (!this.isCounting) return
+    this.#onLatency?.(ms)
     this.count += 1
     const bucket = Math.min(bucketsMax - 1, Math.floor(ms / bucketMs))
     this.buckets[bucket] = (this.buckets[bucket] ?? 0) + 1
@@ -107,7 +115,7 @@ const warmUpMs = 500
 const connectAttemptsMax = 50
 
 export async function runLoad(load: Load): Promise<LoadResult> {
-  const run = new Run()
+  const run = new Run(load.onLatency)
   const request = Buffer.from(load.request, 'latin1')
   const free: Client[] = []
   const due: number[] = []

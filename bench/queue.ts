@@ -2,28 +2,27 @@
 
 import { readFileSync } from 'node:fs'
 import { parseArgs } from 'node:util'
-import { binaryOf, releaseOf } from '../test/system/upgrade/releases.ts'
 import { type Figure, printFigures } from './figures.ts'
 import { median, table } from './fnd.ts'
-import { runLoad } from './load.ts'
 import { startBunqueue } from './queue/bunqueue.ts'
 import { type FndSide, startFnd } from './queue/fnd.ts'
 import { startRabbitMq } from './queue/rabbitmq.ts'
 import { services } from './queue/services.ts'
+import { measureShare } from './queue/share.ts'
 import { drive, type Side } from './queue/side.ts'
 
 const { values } = parseArgs({
   options: {
-    rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '3' },
+    rounds: { type: 'string' },
+    seconds: { type: 'string' },
     clients: { type: 'string', default: '1,64,256' },
     parts: { type: 'string', default: 'cluster,distant,single,share,callers,backlog,services' },
   },
 })
-const rounds = Number(values.rounds)
+const rounds = Number(values.rounds ?? 3)
 /** The JIT compilers need about this long for each new kind of load. */
 const warmUpMs = 8000
-const durationMs = Number(values.seconds) * 1000
+const durationMs = Number(values.seconds ?? 3) * 1000
 
 /** Runs both sides alternately after a warm-up. Returns the ratios of fnd's medians. */
 async function compare(fnd: Side, other: Side, mode: 'kept' | 'run', clients: number) {
@@ -117,18 +116,9 @@ async function single(): Promise<Figure[]> {
   return [{ name: 'the same on one node', value, unit: '× bunqueue', targetMin: 0.8 }]
 }
 
-/** Sends synchronous calls for one round, and returns their p99. */
-async function call({ leader, fnIds }: FndSide, pace: { rate?: number }): Promise<number> {
-  const target = { hostname: '127.0.0.1', port: leader.port }
-  const request = `POST /invoke/${fnIds.sync} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n`
-  const { p99Ms, errors } = await runLoad({ target, request, connections: 32, durationMs, ...pace })
-  if (errors > 0) throw new Error(`${errors} synchronous calls failed`)
-  return p99Ms
-}
-
 async function callerP99(fnd: FndSide, pace: { rate?: number }): Promise<number> {
   const p99s: number[] = []
-  for (let round = 0; round <= rounds; round++) p99s.push(await call(fnd, pace))
+  for (let round = 0; round <= rounds; round++) p99s.push(await fnd.visit({ durationMs, ...pace }))
   return median(p99s.slice(1))
 }
 
@@ -148,42 +138,9 @@ async function fillBacklog(fnd: FndSide, count: number): Promise<void> {
   await Bun.sleep(Math.max(0, dueMs - Date.now()))
 }
 
-async function shareOf(program?: string) {
-  await using fnd = await startFnd(3, 0, program)
-  const [alone, beside, p99s]: [number[], number[], number[]] = [[], [], []]
-  await fillBacklog(fnd, 25 * (rounds + 1) * durationMs)
-  for (let round = 0; round <= rounds; round++) {
-    alone.push(await drainRate(fnd, () => Bun.sleep(durationMs)))
-    beside.push(await drainRate(fnd, async () => p99s.push(await call(fnd, { rate: 100 }))))
-    // The leader takes a second to notice that the callers have left.
-    await Bun.sleep(1100)
-  }
-  const warm = (all: number[]): number => median(all.slice(1))
-  return { alone: warm(alone), beside: warm(beside), p99Ms: warm(p99s) }
-}
-
-async function share(): Promise<Figure[]> {
-  const own = await shareOf()
-  table([
-    ['3 nodes', 'queued calls/s', 'beside 100 calls/s', 'p99 of those calls, ms'],
-    ['fnd', own.alone, own.beside, own.p99Ms],
-  ])
-  // The release check holds visitors to the release that has protected them best.
-  const old = await shareOf(await binaryOf(releaseOf('b939a12')))
-  return [
-    {
-      name: 'p99 of 100 calls/s beside a backlog',
-      value: own.p99Ms / old.p99Ms,
-      unit: '× 0.6.0',
-      targetMax: 1.3,
-    },
-    {
-      name: 'queued calls/s beside 100 calls/s',
-      value: own.beside / own.alone,
-      unit: '× alone',
-      targetMin: 0.3,
-    },
-  ]
+/** Its defaults give the p99 of each side 4,000 calls. */
+function share(): Promise<Figure[]> {
+  return measureShare(Number(values.rounds ?? 5), Number(values.seconds ?? 8) * 1000)
 }
 
 async function callers(): Promise<Figure[]> {

@@ -1,8 +1,9 @@
 /** fnd's side of the queue benchmark: HTTP to the leader, and a TypeScript hello as consumer. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { deployFrom, helloSource } from '../fnd.ts'
-import { BenchCluster } from '../members.ts'
+import { binary, deployFrom, helloSource } from '../fnd.ts'
+import { type Load, runLoad } from '../load.ts'
+import { BenchCluster, type BenchMember } from '../members.ts'
 import { payload, type Side } from './side.ts'
 
 export type FndSide = Awaited<ReturnType<typeof startFnd>>
@@ -37,12 +38,24 @@ async function openConnection(port: number, onClose: () => void): Promise<Send> 
   }
 }
 
-export async function startFnd(members: number, roundTripMs = 0, program?: string) {
+type Visits = Pick<Load, 'durationMs' | 'rate' | 'onLatency'>
+
+/** Sends synchronous calls, and returns their p99. */
+async function visit({ port }: BenchMember, fnId: string, visits: Visits): Promise<number> {
+  const target = { hostname: '127.0.0.1', port }
+  const request = `POST /invoke/${fnId} HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n`
+  const { p99Ms, errors } = await runLoad({ target, request, connections: 32, ...visits })
+  if (errors > 0) throw new Error(`${errors} synchronous calls failed`)
+  return p99Ms
+}
+
+export async function startFnd(members: number, roundTripMs = 0, program = binary) {
   const cluster = await BenchCluster.start(members, {}, roundTripMs, program)
   const leader = await cluster.leader()
   const env = { FND_URL: leader.url, FND_TOKEN: leader.token }
-  const deploy = (name: string) =>
-    deployFrom(leader.dir, env, name, helloSource, ['--max-waiting', '2000000']).fn_id
+  // The instances must outlast the turns of another side.
+  const flags = ['--max-waiting', '2000000', '--idle-timeout', '3600']
+  const deploy = (name: string) => deployFrom(leader.dir, env, name, helloSource, flags).fn_id
   const fnIds = { kept: deploy('kept'), run: deploy('run'), sync: deploy('sync') }
   const headers = {
     run: { 'fn-invoke-type': 'detached' },
@@ -85,5 +98,14 @@ export async function startFnd(members: number, roundTripMs = 0, program?: strin
     const due = { 'fnd-not-before': new Date(dueMs).toISOString() }
     for (let sent = 0; sent < count; sent += 1000) await post(`${fnIds.run}/batch`, batch, due)
   }
-  return { ...side, leader, fnIds, waiting, fill }
+  return {
+    ...side,
+    leader,
+    waiting,
+    fill,
+    visit: (visits: Visits) => visit(leader, fnIds.sync, visits),
+    async control(command: 'pause' | 'resume'): Promise<void> {
+      await Bun.$`${program} calls ${command} bench/run`.cwd(leader.dir).env(env).quiet()
+    },
+  }
 }
