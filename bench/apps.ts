@@ -5,12 +5,12 @@
  *
  * npm run bench -- apps [--rounds N] [--seconds S]
  */
-import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { type Figure, printFigures } from './figures.ts'
 import { BenchFnd, cpuUs, median, table } from './fnd.ts'
-import { startNginx } from './front.ts'
+import { startBehindNginx } from './front.ts'
 import { runLoad, type Target } from './load.ts'
 
 const { values } = parseArgs({
@@ -42,20 +42,14 @@ symlinkSync(join(import.meta.dir, '../node_modules'), join(fnd.dir, 'node_module
 
 async function behindNginx(app: AppName, runtime: 'node' | 'bun', stack: AsyncDisposableStack) {
   const cwd = join(fnd.dir, `${app}-${runtime}`)
-  const socket = join(cwd, 'http.sock')
-  const start = `import app from './app.mjs'\nconst socket = ${JSON.stringify(socket)}\n`
+  const start = "import app from './app.mjs'\nconst socket = process.argv[2]\n"
   mkdirSync(cwd)
   writeFileSync(join(cwd, 'app.mjs'), apps[app].source)
   writeFileSync(join(cwd, 'serve.mjs'), start + apps[app][runtime])
   const command = [runtime === 'bun' ? process.execPath : 'node', 'serve.mjs']
-  const server = stack.use(Bun.spawn(command, { cwd, env: { ...Bun.env, NODE_ENV: 'production' } }))
-  while (!existsSync(socket)) {
-    if (server.exitCode !== null) throw new Error(`${app} does not start on ${runtime}`)
-    await Bun.sleep(20)
-  }
-  const nginx = stack.use(await startNginx(cwd, `unix:${socket}`, ''))
+  const { nginx, pid } = await startBehindNginx(cwd, command, stack)
   const { target, pids } = nginx.side
-  return { name: `nginx + ${runtime}`, target, path, front: pids(), app: async () => [server.pid] }
+  return { name: `nginx + ${runtime}`, target, path, front: pids(), app: async () => [pid] }
 }
 
 interface Side {

@@ -11,6 +11,8 @@ export interface Figure {
   readonly unit: string
   readonly targetMax?: number
   readonly targetMin?: number
+  /** The target is only an aim. Otherwise it is a must. */
+  readonly isAim?: boolean
   /** For a figure without a target. The release check otherwise takes a higher value as better. */
   readonly isLowerBetter?: boolean
 }
@@ -25,10 +27,11 @@ export function printFigures(figures: readonly Figure[]): void {
   ])
 }
 
-function verdict({ value, targetMax, targetMin }: Figure): string {
+function verdict({ value, targetMax, targetMin, isAim }: Figure): string {
   const label = (isMet: boolean) => (isMet ? 'met' : 'missed')
-  if (targetMax !== undefined) return `≤ ${targetMax}: ${label(value <= targetMax)}`
-  return targetMin === undefined ? '' : `≥ ${targetMin}: ${label(value >= targetMin)}`
+  const kind = isAim ? 'aim ' : ''
+  if (targetMax !== undefined) return `${kind}≤ ${targetMax}: ${label(value <= targetMax)}`
+  return targetMin === undefined ? '' : `${kind}≥ ${targetMin}: ${label(value >= targetMin)}`
 }
 
 export function quantile(values: readonly number[], part: number): number {

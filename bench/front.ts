@@ -1,6 +1,6 @@
-/** Compares proxies in front of one hello function; shared by the benchmarks of hot calls. */
+/** Starts nginx as the baseline of a benchmark, and compares other proxies with it. */
 
-import { writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { freePort } from '../test/launcher.ts'
 import { cpuUs, median, table } from './fnd.ts'
@@ -23,17 +23,19 @@ export const requestTo = (where: string): string =>
   `POST ${where} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n`
 
 export interface Nginx extends AsyncDisposable {
+  readonly port: number
   readonly side: Side
 }
 
 /**
- * Starts nginx as a proxy to `servers`: `unix:` and the function's socket, or a node's host and
- * port. Several share the requests by `least_conn`. Its files are in `dir`.
+ * Starts nginx as a proxy to `servers`: `unix:` and a server's socket, or a node's host and port.
+ * Several share the requests by `least_conn`. Its files are in `dir`. `path` replaces the first `/`
+ * of each request's path.
  */
 export async function startNginx(
   dir: string,
   servers: string | readonly string[],
-  path = '/call',
+  path = '',
 ): Promise<Nginx> {
   const upstream =
     typeof servers === 'string'
@@ -54,7 +56,6 @@ export async function startNginx(
       listen 127.0.0.1:${nginxPort} backlog=4096;
       location / {
         proxy_pass http://hello${path}; proxy_http_version 1.1; proxy_set_header Connection "";
-        proxy_set_header Fn-Call-Id 01BENCH00000000000000000000;
       }
     }
   }
@@ -64,6 +65,7 @@ export async function startNginx(
   const nginxWorker = await childOf(nginx.pid)
   await Bun.sleep(300)
   return {
+    port: nginxPort,
     side: {
       name: 'nginx',
       target: { hostname: '127.0.0.1', port: nginxPort },
@@ -77,29 +79,33 @@ export async function startNginx(
   }
 }
 
-/** Calls the function's socket directly. */
-export function directSide(socket: string): Side {
-  return {
-    name: 'direct',
-    target: { unix: socket },
-    request: requestTo('/call').replace('\r\n', '\r\nFn-Call-Id: 01BENCH00000000000000000000\r\n'),
-    pids: () => [],
+/**
+ * Starts a server in `dir`, and nginx in front of it. The server must listen on the unix socket
+ * that it gets as its last argument. `stack` stops both.
+ */
+export async function startBehindNginx(
+  dir: string,
+  command: readonly string[],
+  stack: AsyncDisposableStack,
+): Promise<{ readonly nginx: Nginx; readonly pid: number }> {
+  const socket = join(dir, 'http.sock')
+  const env = { ...Bun.env, NODE_ENV: 'production' }
+  const server = stack.use(Bun.spawn([...command, socket], { cwd: dir, env }))
+  while (!existsSync(socket)) {
+    if (server.exitCode !== null) throw new Error(`${command.join(' ')} does not start in ${dir}`)
+    await Bun.sleep(20)
   }
+  return { nginx: stack.use(await startNginx(dir, `unix:${socket}`)), pid: server.pid }
 }
 
 interface Row extends LoadResult {
   readonly cpuUsPerCall: number
 }
 
-async function measure(side: Side, durationMs: number, connections: number, rate?: number) {
+async function measure(side: Side, durationMs: number, connections: number) {
   const before = side.pids().reduce((sum, pid) => sum + cpuUs(pid), 0)
-  const result = await runLoad({
-    target: side.target,
-    request: side.request,
-    connections,
-    durationMs,
-    ...(rate === undefined ? {} : { rate }),
-  })
+  const { target, request } = side
+  const result = await runLoad({ target, request, connections, durationMs })
   const spentUs = side.pids().reduce((sum, pid) => sum + cpuUs(pid), 0) - before
   return { ...result, cpuUsPerCall: spentUs / (result.perSecond * ((durationMs + 500) / 1000)) }
 }
@@ -110,25 +116,23 @@ export interface Ratios {
   readonly p99: number
 }
 
-/** Measures and prints the first side against the others, which must include nginx and direct. */
+/** Measures and prints the first side against the others, which must include nginx. */
 export async function compare(
   sides: readonly [Side, ...Side[]],
   { rounds, durationMs }: RoundOptions,
   connections: number,
-  rate?: number,
 ): Promise<Ratios> {
   const subject = sides[0].name
   const results = new Map<string, Row[]>(sides.map(side => [side.name, []]))
   for (let round = 0; round < rounds; round += 1) {
     for (const side of sides) {
-      results.get(side.name)?.push(await measure(side, durationMs, connections, rate))
+      results.get(side.name)?.push(await measure(side, durationMs, connections))
     }
   }
   const of = (name: string, pick: (row: Row) => number): number =>
     median((results.get(name) ?? []).map(pick))
   const over = (pick: (row: Row) => number): number => of(subject, pick) / of('nginx', pick)
-  const pace = rate === undefined ? 'closed loop' : `open loop, ${rate} calls/s`
-  console.log(`\n${pace}, ${connections} connections`)
+  console.log(`\nclosed loop, ${connections} connections`)
   table([
     ['', 'calls/s', 'p50 ms', 'p99 ms', 'front CPU µs/call', 'errors'],
     ...sides.map(({ name }) => [
@@ -139,23 +143,14 @@ export async function compare(
       name === 'direct' ? '-' : of(name, row => row.cpuUsPerCall),
       of(name, row => row.errors),
     ]),
-    rate === undefined
-      ? [
-          `${subject}/nginx`,
-          over(row => row.perSecond),
-          over(row => row.p50Ms),
-          over(row => row.p99Ms),
-          over(row => row.cpuUsPerCall),
-          '',
-        ]
-      : [
-          `${subject} adds`,
-          '',
-          of(subject, row => row.p50Ms) - of('direct', row => row.p50Ms),
-          of(subject, row => row.p99Ms) - of('direct', row => row.p99Ms),
-          '',
-          '',
-        ],
+    [
+      `${subject}/nginx`,
+      over(row => row.perSecond),
+      over(row => row.p50Ms),
+      over(row => row.p99Ms),
+      over(row => row.cpuUsPerCall),
+      '',
+    ],
   ])
   return { perSecond: over(row => row.perSecond), p99: over(row => row.p99Ms) }
 }

@@ -13,7 +13,7 @@ export const benchmarks: Readonly<Record<string, string>> = {
   flush: 'the ways to flush a write to the disk',
   forward: 'calls that are forwarded to another node',
   heartbeat: 'gaps between heartbeats under load',
-  hot: 'calls to a running function, against nginx',
+  hot: 'calls to a running function, against Bun and Node behind nginx, and workerd',
   https: 'HTTPS and HTTP/2, against nginx and Caddy',
   idle: 'the cost of a node without requests',
   image: 'deploys of large images',

@@ -61,7 +61,7 @@ interface Comparison {
 async function compare(load: Load): Promise<Comparison[]> {
   const { members, first } = nodes
   const servers = members.map(({ port }) => `127.0.0.1:${port}`)
-  await using nginx = await startNginx(first.dir, servers, '')
+  await using nginx = await startNginx(first.dir, servers)
   await using baseline = await Running.deploy(single, load)
   await using running = await Running.deploy(nodes, load)
   const { target } = nginx.side

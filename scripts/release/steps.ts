@@ -56,7 +56,11 @@ export const steps: readonly Step[] = [
     ...['simulation', 'control', 'parsers', 'models'].map(soak),
     { name: 'mutations', command: 'scripts/mutations.ts' },
   ].map(step => ({ ...step, isBackground: true })),
-  { name: 'bench/hot', command: 'bench/hot.ts --seconds 1.5 --connections 64', headlines: /calls/ },
+  {
+    name: 'bench/hot',
+    command: 'bench/hot.ts --forms plain,fetch --loads get-32 --sides fnd,bun',
+    headlines: /32 clients/,
+  },
   { name: 'bench/cold', command: 'bench/cold.ts', headlines: /^time / },
   { name: 'bench/start', command: 'bench/start.ts', headlines: /node -e 0/ },
   { name: 'bench/https', command: 'bench/https.ts --parts hello', headlines: /HTTP/ },
