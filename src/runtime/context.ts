@@ -1,20 +1,20 @@
 import type { TraceHeaders } from '../http/trace-context.ts'
-import { callerHeaders, isTrigger, traceContextOf } from './contract.ts'
+import type { Call } from './call.ts'
 
 /** The second argument of a handler. Its fields are computed on access. */
 export class Context {
-  readonly #request: Request
+  readonly #call: Call
   readonly #env: Readonly<Record<string, string>>
   #status = 200
   #responseHeaders: Headers | undefined
 
-  constructor(request: Request, env: Readonly<Record<string, string>>) {
-    this.#request = request
+  constructor(call: Call, env: Readonly<Record<string, string>>) {
+    this.#call = call
     this.#env = env
   }
 
   get callId(): string {
-    return this.#request.headers.get('fn-call-id') ?? ''
+    return this.#call.request.headers.get('fn-call-id') ?? ''
   }
 
   get fnId(): string {
@@ -34,12 +34,12 @@ export class Context {
   }
 
   get deadline(): Date {
-    return new Date(this.#request.headers.get('fn-deadline') ?? Number.NaN)
+    return new Date(this.#call.request.headers.get('fn-deadline') ?? Number.NaN)
   }
 
   /** Aborted when the caller disconnects. */
   get signal(): AbortSignal {
-    return this.#request.signal
+    return this.#call.request.signal
   }
 
   get config(): Readonly<Record<string, string>> {
@@ -47,22 +47,17 @@ export class Context {
   }
 
   get headers(): Headers {
-    return this.#request.headers
+    return this.#call.contractHeaders
   }
 
   get traceContext(): TraceHeaders | undefined {
-    return traceContextOf(this.#request.headers)
+    return this.#call.traceContext
   }
 
   /** The HTTP request of a trigger; undefined for a plain invocation. */
   get http(): { method: string; url: string; headers: Headers } | undefined {
-    const headers = this.#request.headers
-    if (!isTrigger(headers)) return undefined
-    return {
-      method: headers.get('fn-http-method') ?? 'GET',
-      url: headers.get('fn-http-request-url') ?? '',
-      headers: callerHeaders(headers),
-    }
+    const { method, url } = this.#call
+    return url === undefined ? undefined : { method, url, headers: this.#call.callerHeaders() }
   }
 
   setStatus(status: number): void {
@@ -80,7 +75,10 @@ export class Context {
     for (const one of value) this.#responseHeaders.append(name, one)
   }
 
-  static responseOf(ctx: Context): { readonly status: number; readonly headers: Headers } {
-    return { status: ctx.#status, headers: ctx.#responseHeaders ?? new Headers() }
+  static responseOf(ctx: Context): {
+    readonly status: number
+    readonly headers: Headers | undefined
+  } {
+    return { status: ctx.#status, headers: ctx.#responseHeaders }
   }
 }

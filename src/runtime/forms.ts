@@ -7,10 +7,12 @@ import type { RequestListener, Server } from 'node:http'
 import { builtins } from '#builtins'
 import type { Manifest } from '../model/manifests/manifest.ts'
 import { isApp, isAppFetch, isBoundToApp } from './app.ts'
+import type { Call } from './call.ts'
 import { withOriginalUrl } from './caller.ts'
 import { Context } from './context.ts'
-import { callerRequest, encodeResponse, encodeValue, type FdkInfo, inputFrom } from './contract.ts'
+import { encodeResponse, encodeValue } from './encode.ts'
 import type { Exports } from './engine.ts'
+import { inputFrom } from './input.ts'
 import type { ServerForm } from './listen.ts'
 import { isRequestListener, withHelpers } from './node.ts'
 import {
@@ -35,23 +37,26 @@ import { eventCaller, methodsCaller, methodsOf, requestCaller } from './routes.t
 import { waitUntil } from './stopping.ts'
 
 export type HandlerResult = Response | Promise<Response>
-export type Handle = (request: Request) => HandlerResult
+type Handle = (call: Call) => HandlerResult
 
-/**
- * A handler for the runtime's own server, or the function's own server. `plain` handlers get the
- * caller's request as it is, which saves two translations; the others get calls of http-stream.
- * All but `function` have routes of their own.
- */
+/** A handler for the runtime's own server, or the function's own server. */
 export type Form = HandlerForm | ServerForm
+export type HandlerForm = CallForm | PlainForm
 
-interface HandlerForm {
+/** A handler that fnd calls as `runtime-protocol.ts` says. An `app` has routes of its own. */
+interface CallForm {
   readonly handle: Handle
-  readonly kind: 'function' | 'app' | 'plain'
+  readonly kind: 'function' | 'app'
+}
+
+/** A framework's app, which fnd calls like any other web server. */
+interface PlainForm {
+  readonly handle: (request: Request) => HandlerResult
+  readonly kind: 'plain'
 }
 
 export interface FormDeps {
   readonly env: Readonly<Record<string, string>>
-  readonly stamp: FdkInfo
   readonly manifest: Omit<Manifest, 'version'>
   /** Loads a package that the module's own code can load. */
   readonly load: (name: string) => Promise<Exports>
@@ -154,8 +159,8 @@ function isWebHandler(call: unknown): call is Method {
   )
 }
 
-function lambdaForm(handler: LambdaHandler, { env, stamp }: FormDeps): HandlerForm {
-  return { handle: lambdaCaller(handler, env, stamp), kind: 'app' }
+function lambdaForm(handler: LambdaHandler, { env }: FormDeps): CallForm {
+  return { handle: lambdaCaller(handler, env), kind: 'app' }
 }
 
 /** Compilers to CommonJS put the default export into an object of its own. */
@@ -188,8 +193,8 @@ function functionForm(call: Method, deps: FormDeps): Form {
   const { takes, routes = false } = deps.manifest
   const input = inputCaller(call, deps)
   const invokeUrl = invokeUrlOf(deps.env)
-  const unless = (fields: RegExp, other: Handle, isRouted = false): Form => ({
-    handle: async request => ((await hasField(request, fields)) ? input : other)(request),
+  const unless = (fields: RegExp, other: Handle, isRouted = false): CallForm => ({
+    handle: async given => ((await hasField(given, fields)) ? input : other)(given),
     kind: isRouted ? 'app' : 'function',
   })
   const withEvent = () => {
@@ -197,7 +202,7 @@ function functionForm(call: Method, deps: FormDeps): Form {
     const settings = { ...deps.env }
     return inputCaller(request => handler(request, settings), deps, asRequest)
   }
-  const asRequest = async (request: Request) => callerRequest(request, invokeUrl)
+  const asRequest = async (given: Call) => given.callerRequest(invokeUrl)
   switch (takes) {
     case 'request':
       return webForm(requestCaller(call), deps, routes)
@@ -277,9 +282,11 @@ function isServer(value: unknown): value is Server {
 }
 
 /** `({ url }) => …` may destructure a request or an input, so each call's JSON has to decide. */
-async function hasField(request: Request, fields: RegExp): Promise<boolean> {
+async function hasField({ request, hasBody }: Call, fields: RegExp): Promise<boolean> {
   const mayBeJson = /^$|[/+]json\s*(?:;|$)/i.test(request.headers.get('content-type') ?? '')
-  const input = mayBeJson ? await inputFrom(request.clone() as Request) : undefined
+  const input = mayBeJson
+    ? await inputFrom({ request: request.clone() as Request, hasBody })
+    : undefined
   return input instanceof Object && Object.keys(input).some(name => fields.test(name))
 }
 
@@ -291,12 +298,16 @@ function invokeUrlOf(env: FormDeps['env']): string {
 }
 
 /** fnd's own form: the handler gets the parsed input and a context. */
-function inputCaller(call: Method, { env, stamp }: FormDeps, read = inputFrom): Handle {
-  return async request => {
-    const ctx = new Context(request, env)
-    const value = await call(await read(request), ctx)
+function inputCaller(
+  handler: Method,
+  { env }: FormDeps,
+  read: (call: Call) => Promise<unknown> = inputFrom,
+): Handle {
+  return async call => {
+    const ctx = new Context(call, env)
+    const value = await handler(await read(call), ctx)
     const { status, headers } = Context.responseOf(ctx)
-    return encodeValue(value, status, headers, stamp)
+    return encodeValue(value, status, headers)
   }
 }
 
@@ -323,8 +334,8 @@ function workerForm(handlers: WorkerHandlers, deps: FormDeps, view: UrlView): Fo
   const web = webForm(fetch, deps, view !== 'whole', view === 'mounted')
   if (!hasEvents) return web
   const callEvent = eventsCaller(handlers, deps.env, executionContext)
-  const encode = (response: Response) => encodeResponse(response, deps.stamp)
-  return { ...web, handle: request => callEvent(request)?.then(encode) ?? web.handle(request) }
+  const handle: Handle = call => callEvent(call)?.then(encodeResponse) ?? web.handle(call)
+  return { ...web, handle }
 }
 
 /** The third argument of a Worker's `fetch`. */
@@ -346,7 +357,7 @@ function requireResponse(value: unknown): Response {
 function appForm(fetch: Method, { env, manifest }: FormDeps): Form {
   const call = withCloudflareHeaders(fetch, manifest)
   const settings = { ...env }
-  const handle: Handle = request => {
+  const handle = (request: Request): HandlerResult => {
     const value = call(withOriginalUrl(request), settings, executionContext)
     return responseIn(value) ?? Promise.resolve(value).then(requireResponse)
   }
@@ -356,16 +367,16 @@ function appForm(fetch: Method, { env, manifest }: FormDeps): Form {
 /** A plain `fetch`, which sees the whole URL unless its trigger is a path prefix. */
 function webForm(
   fetch: Method,
-  { env, stamp, manifest }: FormDeps,
+  { env, manifest }: FormDeps,
   hasOwnRoutes: boolean,
   isMounted = false,
-): HandlerForm {
+): CallForm {
   const call = withCloudflareHeaders(fetch, manifest)
   const invokeUrl = invokeUrlOf(env)
   const settings = { ...env }
-  const encode = (value: unknown) => encodeResponse(requireResponse(value), stamp)
-  const handle: Handle = request => {
-    const value = call(callerRequest(request, invokeUrl, isMounted), settings, executionContext)
+  const encode = (value: unknown) => encodeResponse(requireResponse(value))
+  const handle: Handle = given => {
+    const value = call(given.callerRequest(invokeUrl, isMounted), settings, executionContext)
     return value instanceof Promise ? value.then(encode) : encode(value)
   }
   return { handle, kind: hasOwnRoutes ? 'app' : 'function' }

@@ -3,6 +3,7 @@
 import { closeSync } from 'node:fs'
 import type { Server } from 'node:http'
 import { dirname } from 'node:path'
+import { hasShortBody } from './call.ts'
 import { Calls } from './calls.ts'
 import type { Engine, Exports } from './engine.ts'
 import { installDeno } from './platforms/deno.ts'
@@ -12,12 +13,22 @@ import { startRuntime } from './start.ts'
 import { Tickets } from './tickets.ts'
 import { FunctionSocket, serveHandshake } from './websocket.ts'
 
-const calls = new Calls(`bun/${Bun.version}`)
+const calls = new Calls()
+
+/** The function's code may replace the global, as fake timers do. */
+const { setImmediate } = globalThis
 
 function serveCall(request: Request, server: Bun.Server<FunctionSocket>) {
-  const isHandshake = request.method === 'GET' && request.headers.has('upgrade')
-  const refusal = calls.refusalOf(request, isHandshake)
+  // Bun passes a request on before it has read the body that came with the head. One turn later,
+  // a copy of the request takes that body as bytes, which costs far less than a stream.
+  if (!hasShortBody(request.headers)) return admitAndRun(request, server)
+  return new Promise(setImmediate).then(() => admitAndRun(request, server))
+}
+
+function admitAndRun(request: Request, server: Bun.Server<FunctionSocket>) {
+  const refusal = calls.refusalOf(request)
   if (refusal !== undefined) return refusal
+  const isHandshake = request.method === 'GET' && request.headers.has('upgrade')
   if (!isHandshake) return calls.run(request)
   return serveHandshake(request, server, () => calls.run(request))
 }

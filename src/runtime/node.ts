@@ -5,7 +5,7 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { join } from 'node:path'
 import { builtins } from '#builtins'
 import type { CookieInit } from './builtins.ts'
-import { textOrBytesOf } from './contract.ts'
+import { textOrBytesOf } from './input.ts'
 
 type Call = (...args: unknown[]) => unknown
 

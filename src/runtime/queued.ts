@@ -3,8 +3,8 @@
  * from every incoming request, so a synchronous call cannot pass for one.
  */
 import { timeOfId } from '../base/ids.ts'
-import { callerPrefix } from '../http/trigger-request.ts'
-import { inputFrom, isTrigger } from './contract.ts'
+import type { Call } from './call.ts'
+import { inputFrom } from './input.ts'
 
 export interface QueuedCall {
   /** The same in every attempt. */
@@ -25,12 +25,13 @@ export interface ScheduledStart {
 }
 
 /** Undefined for a synchronous call. */
-export function queuedCallOf(headers: Headers): QueuedCall | undefined {
-  const attempt = headers.get('fnd-attempt') ?? headers.get(`${callerPrefix}fnd-attempt`)
+export function queuedCallOf(call: Call): QueuedCall | undefined {
+  const attempt = call.header('fnd-attempt')
   if (attempt === null) return undefined
+  const { headers } = call.request
   const id = headers.get('fn-call-id') ?? ''
   const name = headers.get('fnd-schedule')
-  const isHttp = isTrigger(headers) || (name !== null && headers.get('fnd-schedule-http') === '1')
+  const isHttp = call.isTrigger || (name !== null && headers.get('fnd-schedule-http') === '1')
   const cron = headers.get('fnd-schedule-cron') ?? ''
   const atMs = Date.parse(headers.get('fnd-scheduled-at') ?? '')
   const schedule = name === null || isHttp ? undefined : { name, cron, atMs }
@@ -38,9 +39,9 @@ export function queuedCallOf(headers: Headers): QueuedCall | undefined {
 }
 
 /** As `inputFrom`, but JSON is also found under the text types that `curl` and `fetch` assume. */
-export async function payloadFrom(request: Request): Promise<unknown> {
-  const input = await inputFrom(request)
-  const isParsed = /^$|[/+]json/i.test(request.headers.get('content-type') ?? '')
+export async function payloadFrom(call: Call): Promise<unknown> {
+  const input = await inputFrom(call)
+  const isParsed = /^$|[/+]json/i.test(call.request.headers.get('content-type') ?? '')
   return typeof input === 'string' && !isParsed ? (documentIn(input) ?? input) : input
 }
 

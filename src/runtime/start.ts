@@ -34,7 +34,6 @@ export interface RuntimeJob {
   /** Where the bundle is. */
   readonly cwd: string
   readonly manifest: Omit<Manifest, 'version'>
-  readonly version: string
   /** Whether the memory of `Tickets` was inherited. */
   readonly hasTickets?: boolean
 }
@@ -65,7 +64,6 @@ async function start({ engine, calls }: Runtime): Promise<void> {
   openSync('/dev/null', 'r')
   for (const name of Object.keys(process.env)) delete process.env[name]
   Object.assign(process.env, job.env)
-  calls.stamp.version = `fnd/${job.version}`
   installHandlers(calls)
   handleSigterm(() => void server.stop())
   await run({ engine, calls }, job, server)
@@ -132,13 +130,13 @@ async function run(runtime: Runtime, job: RuntimeJob, own: CallServer): Promise<
     interceptor.begun.then(() => sleep(settleMs)),
   ])
   const load = (name: string) => loadPackage(engine, name, entry)
-  const deps = { env, stamp: calls.stamp, load, manifest }
+  const deps = { env, load, manifest }
   const isServing =
     interceptor.hasBegun &&
     (interceptor.hasDefaultPort || !isWorker(module?.default as Exports | undefined))
   const form = isServing ? undefined : await formOf(module ?? {}, deps)
   if (form !== undefined && 'handle' in form) {
-    calls.setHandler(form.handle, form.kind === 'plain')
+    calls.setHandler(form)
     const dir = dirname(listener)
     const name = socketNames[form.kind]
     if (name !== ownSocketName) renameSync(join(dir, ownSocketName), join(dir, name))

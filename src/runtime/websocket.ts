@@ -1,7 +1,7 @@
 /** WebSockets for `fetch` handlers: Cloudflare's `WebSocketPair`, and Deno's upgrade. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Server, ServerWebSocket, WebSocketHandler } from 'bun'
-import { callerHeaders } from './contract.ts'
+import { headersIfStatus } from './encode.ts'
 
 type Socket = ServerWebSocket<FunctionSocket>
 
@@ -100,18 +100,10 @@ export async function serveHandshake(
   const handshake: { socket?: FunctionSocket } = {}
   const response = await handshakes.run(handshake, call)
   const { socket } = handshake
-  const headers = acceptingHeaders(response)
+  // An app's response is sent as it is, while that of a handler has been encoded.
+  const headers = response.status === 101 ? response.headers : headersIfStatus(response, 101)
   if (socket === undefined || headers === undefined) return response
   // Bun would pick the first subprotocol on offer where the handler has picked none.
   request.headers.delete('sec-websocket-protocol')
   return server.upgrade(request, { data: socket, headers }) ? undefined : response
-}
-
-/** The headers of a 101, given plainly or in the terms of http-stream; undefined for others. */
-function acceptingHeaders({ status, headers }: Response): Headers | undefined {
-  if (status === 101) return headers
-  if (headers.get('fn-http-status') !== '101') return undefined
-  const own = callerHeaders(headers)
-  for (const cookie of headers.getSetCookie()) own.append('set-cookie', cookie)
-  return own
 }

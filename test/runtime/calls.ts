@@ -1,6 +1,9 @@
 /** Calls a module's form in this process, with the headers that fnd sends to the worker. */
 import { assert } from '../../src/base/errors.ts'
 import { IdSource } from '../../src/base/ids.ts'
+import { runtimeHead } from '../../src/http/client/runtime.ts'
+import { pairsOf } from '../../src/http/server/response.ts'
+import { Call } from '../../src/runtime/call.ts'
 import { type FormDeps, formOf } from '../../src/runtime/forms.ts'
 
 type Fields = Readonly<Record<string, string>>
@@ -42,7 +45,6 @@ interface Options {
 export function formIn(module: Record<string, unknown>, { env, manifest }: Options = {}) {
   return formOf(module, {
     env: { FN_FN_NAME: 'job', ...env },
-    stamp: { version: 'test', runtime: 'test' },
     manifest: { kind: 'module', entry: 'main.ts', traced: true, ...manifest },
     load: name => import(name),
   })
@@ -53,10 +55,18 @@ export async function callerOf(module: Record<string, unknown>, options?: Option
   assert(form !== undefined && 'handle' in form, 'the module has a handler')
   return async (fields: Fields = {}, content: string | Uint8Array = '') => {
     const body = Buffer.from(content)
-    const headers = { 'fn-call-id': callId, 'content-length': String(body.length), ...fields }
+    const lines = Object.entries({ host: 'localhost', 'fn-call-id': callId, ...fields })
+      .map(([name, value]) => `${name}: ${value}\r\n`)
+      .join('')
+    const head = runtimeHead(`POST /call HTTP/1.1\r\n${lines}`)
+    const headers = pairsOf(
+      `${head.slice(head.indexOf('\n') + 1)}content-length: ${body.length}\r\n`,
+    )
     const request = new Request('http://localhost/call', { method: 'POST', headers, body })
-    const response = await form.handle(request)
-    const status = Number(response.headers.get('fn-http-status'))
+    const response = await (form.kind === 'plain'
+      ? form.handle(request)
+      : form.handle(new Call(request)))
+    const status = Number(response.headers.get('fn-http-status') ?? 200)
     return { status, headers: response.headers, text: await response.text() }
   }
 }

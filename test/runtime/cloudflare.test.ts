@@ -130,7 +130,7 @@ describe('queue', () => {
       }
     })
     const outcome = await call(queued).then(
-      ({ status, headers }) => `${status} ${headers.get('fn-http-h-retry-after')}`,
+      ({ status, headers }) => `${status} ${headers.get('retry-after')}`,
       error => error.message,
     )
     expect(outcome).toBe(expected)

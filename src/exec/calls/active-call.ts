@@ -39,7 +39,7 @@ export interface CallRequest {
   readonly timeoutMs?: number | undefined
   /** Header lines for the function, each with its `\r\n`; no framing or hop-by-hop headers. */
   readonly headers: string
-  /** The parsed form of `headers`, if available. It saves parsing them for calls to an app. */
+  /** The parsed form of `headers`, if available. It saves parsing them for a local call. */
   readonly trigger?: TriggerRequest | undefined
   readonly body: Uint8Array | ReadableStream<Uint8Array> | null
   /** Declared length of a streamed body; undefined for chunked. */

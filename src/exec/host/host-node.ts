@@ -39,10 +39,10 @@ export class HostNode {
     return found
   }
 
-  /** The path of the executable. Rejects with `FndError` unless its version fits. */
-  async require(range: string | undefined): Promise<string> {
+  /** Rejects with `FndError` unless the version fits. */
+  async require(range: string | undefined): Promise<NodeInstall> {
     const node = await this.find()
-    if (node !== undefined && fitsNode(node.version, range)) return node.path
+    if (node !== undefined && fitsNode(node.version, range)) return node
     throw noNodeError(range, [node?.version])
   }
 

@@ -190,7 +190,10 @@ export class ProcessDriver implements Driver {
       (manifest.writable || spec.mount) && (await this.#startWritable(spec, bundle, instanceId))
     const sandboxed = writable?.sandboxed ?? (await this.#startProcess(spec, bundle, instanceId))
     try {
-      const endpoint = await waitUntilReady(sandboxed, deadlineMs, signal, spec.env.FND_URL)
+      const runtime = onNode ? `node/${onNode.version}` : `bun/${Bun.version}`
+      const fdk = { version: `fnd/${this.#options.version}`, runtime }
+      const info = { fndUrl: spec.env.FND_URL, fdk }
+      const endpoint = await waitUntilReady(sandboxed, deadlineMs, signal, info)
       if (
         writable &&
         manifest.writable &&
@@ -399,7 +402,6 @@ export class ProcessDriver implements Driver {
       env: { ...this.#moduleEnv(spec, bundle), FN_LISTENER: sandboxed.listener },
       cwd: dir,
       manifest: bundle.manifest,
-      version: this.#options.version,
       hasTickets: sandboxed.tickets !== undefined,
     }
     void sandboxed.sendJob(`${JSON.stringify(job)}\n`)

@@ -31,6 +31,7 @@ export function visibleNodeOf(hostPath: string, { level }: Pick<Sandbox, 'level'
 
 /** What replaces the embedded runtime in the start of a module. */
 export interface NodeLaunch extends Pick<VisibleNode, 'tools'> {
+  readonly version: string
   /** The function's environment. */
   readonly env: Env
   /** `root` is the bundle's directory as the process sees it. */
@@ -55,7 +56,8 @@ export class NodeLauncher {
   /** Rejects with `FndError` if this host has no fitting Node, or with a system error. */
   async prepare(spec: FnSpec, manifest: Omit<Manifest, 'version'>): Promise<NodeLaunch> {
     const { hostNode, sandbox, runDir, requestHeadBytesMax } = this.#deps
-    const { path, tools } = visibleNodeOf(await hostNode.require(spec.nodeRange), sandbox)
+    const install = await hostNode.require(spec.nodeRange)
+    const { path, tools } = visibleNodeOf(install.path, sandbox)
     if (!this.#hasFiles) {
       const { nodeSources } = await import('../../runtime/on-node/source.ts')
       const sources = await nodeSources()
@@ -81,6 +83,7 @@ export class NodeLauncher {
     // Node reads many variables only at its start, and NODE_OPTIONS may name the project's files.
     const atStart = startEnvOf({ nativeEnv: true }, env) ?? {}
     return {
+      version: install.version,
       env,
       tools,
       commandIn: root => ({ path, argv, env: atStart, cwd: join(root, manifest.cwd ?? '') }),

@@ -3,19 +3,24 @@ import { closeSync } from 'node:fs'
 import { FndError } from '../../base/errors.ts'
 import { Client } from '../../http/client/client.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
-import { PlainClient, RuntimeClient } from '../../http/client/plain.ts'
+import { PlainClient } from '../../http/client/plain.ts'
+import { type FdkInfo, RuntimeClient } from '../../http/client/runtime.ts'
 import type { Instance } from '../driver.ts'
 import { findListener } from '../instances/listener.ts'
 import type { SandboxedProcess } from './sandboxed-process.ts'
 
-const clients = { runtime: RuntimeClient, fdk: Client } as const
+/** What the clients need to know to stand in for an FDK. */
+export interface ClientInfo {
+  readonly fndUrl: string | undefined
+  readonly fdk: FdkInfo
+}
 
 /** Waits until the function listens. Rejects with `FndError`; the caller must then stop it. */
 export async function waitUntilReady(
   sandboxed: SandboxedProcess,
   deadlineMs: number,
   signal: AbortSignal,
-  fndUrl: string | undefined,
+  { fndUrl, fdk }: ClientInfo,
 ): Promise<Pick<Instance, 'connect' | 'servesHttp'>> {
   const plainTo = (target: string | number) => (limits: ExchangeLimits) =>
     new PlainClient(target, limits, fndUrl)
@@ -27,7 +32,8 @@ export async function waitUntilReady(
         sandboxed.keep(listener.fd)
         const { protocol, path, servesHttp } = listener
         if (protocol === 'server') return { connect: plainTo(path), servesHttp }
-        return { connect: limits => new clients[protocol](path, limits), servesHttp }
+        if (protocol === 'fdk') return { connect: limits => new Client(path, limits), servesHttp }
+        return { connect: limits => new RuntimeClient(path, limits, fdk), servesHttp }
       }
       if (listener?.kind === 'refused') {
         throw new FndError('init-failed', { detail: listener.reason })

@@ -279,7 +279,7 @@ export class Services {
 
   async #findNode({ engines }: ServiceManifest): Promise<VisibleNode> {
     const { hostNode, sandbox } = this.#deps
-    const path = await hostNode.require(engines?.node).catch(error => {
+    const { path } = await hostNode.require(engines?.node).catch(error => {
       throw error instanceof FndError ? asServiceError(error) : error
     })
     return visibleNodeOf(path, sandbox)

@@ -8,6 +8,7 @@
  * bodies completed cleanly.
  */
 import { assert } from '../../base/errors.ts'
+import type { ParsedResponseHead } from '../wire.ts'
 import { Connection, handlers } from './connection.ts'
 import type { Exchange, ExchangeLimits, Exchanger, ExchangeSink, OutgoingBody } from './exchange.ts'
 import { LastHead } from './response-bytes.ts'
@@ -74,6 +75,11 @@ export class Client implements Exchanger {
     const connection = this.#idleConnection() ?? this.#open()
     connection.exchange(head, request, sink)
     return connection
+  }
+
+  /** The head of a response as Fn's contract has it. An FDK's needs no change. */
+  inContract(head: ParsedResponseHead): ParsedResponseHead {
+    return head
   }
 
   #idleConnection(): Connection | undefined {

@@ -33,6 +33,7 @@ const scratch = Buffer.alloc(16 * 1024)
 interface ConnectionPool {
   readonly limits: ExchangeLimits
   readonly lastHead: LastHead
+  inContract(head: ParsedResponseHead): ParsedResponseHead
   keep(connection: Connection): void
   drop(connection: Connection): void
 }
@@ -55,6 +56,8 @@ export class Connection {
   #isBodiless = false
   /** Set during a WebSocket handshake. */
   #frames: ReadableStream<Uint8Array> | undefined
+  /** The connection is never used again after this. */
+  #isUpgraded = false
   #isKeepAlive = false
   /** Set while the socket is paused. */
   #pausedMs: number | undefined
@@ -237,15 +240,17 @@ export class Connection {
       if (bytes.length > end) this.data(bytes.subarray(end))
       return
     }
-    lastHead.remember(head, bytes.subarray(0, end))
-    this.#startResponse(head, bytes, end)
+    const final = this.#client.inContract(head)
+    lastHead.remember(final, bytes.subarray(0, end))
+    this.#startResponse(final, bytes, end)
   }
 
   /** From here on bytes pass unframed in both directions, until the connection closes. */
   #upgrade(head: ParsedResponseHead, bytes: Buffer, end: number): void {
     if (this.#frames === undefined) return this.abort('bad-response')
     void this.#sendStream(this.#frames, Number.POSITIVE_INFINITY)
-    this.#startResponse({ ...head, framing: 'until-close' }, bytes, end)
+    this.#isUpgraded = true
+    this.#startResponse({ ...this.#client.inContract(head), framing: 'until-close' }, bytes, end)
   }
 
   /** `end` is where the head ends in `bytes`. */
@@ -362,7 +367,7 @@ export class Connection {
   #enqueue(piece: Uint8Array): void {
     if (this.#response === null) return
     this.#bodyBytes += piece.length
-    const bytesMax = this.#status === 101 ? 0 : this.#client.limits.bodyBytesMax
+    const bytesMax = this.#isUpgraded ? 0 : this.#client.limits.bodyBytesMax
     if (bytesMax > 0 && this.#bodyBytes > bytesMax) return this.abort('body-too-large')
     this.#response.enqueue(piece)
   }
@@ -404,7 +409,7 @@ export class Connection {
     this.#handOver(sink)
     this.#sink = null
     if (!isExact) this.#isKeepAlive = false
-    if (this.#upload === null || this.#status === 101) this.#settleConnection()
+    if (this.#upload === null || this.#isUpgraded) this.#settleConnection()
     sink.onExchangeFinished(this.#status, null)
   }
 
@@ -416,7 +421,7 @@ export class Connection {
 
   /** Aborts the exchange in progress, if any, and closes the connection. */
   abort(failure: ExchangeFailure): void {
-    if (failure === 'closed' && this.#status === 101 && this.#response !== null) {
+    if (failure === 'closed' && this.#isUpgraded && this.#response !== null) {
       return this.#endStream(true)
     }
     const sink = this.#sink

@@ -12,16 +12,10 @@ import {
   untypedHeader,
 } from '../headers.ts'
 import { splitAtMountPath } from '../mount-path.ts'
-import { callerPrefix, parseContractLines, type TriggerRequest } from '../trigger-request.ts'
+import { parseContractLines, type TriggerRequest } from '../trigger-request.ts'
+import type { ParsedResponseHead } from '../wire.ts'
 import { Client, type ListenTarget } from './client.ts'
-import type {
-  Exchange,
-  ExchangeLimits,
-  ExchangeSink,
-  FnResponse,
-  OutgoingBody,
-} from './exchange.ts'
-import type { ExchangeFailure } from './exchange-error.ts'
+import type { Exchange, ExchangeLimits, ExchangeSink, OutgoingBody } from './exchange.ts'
 
 /** Headers of the caller that are replaced by fnd, or by the connection to the function. */
 const notPassed: ReadonlySet<string | undefined> = new Set([
@@ -80,16 +74,8 @@ function contractHeaders(status: number, headers: readonly string[]): readonly s
   return all
 }
 
-/** Functions repeat their heads, and later caches use the array's identity as their key. */
-const translatedHeads = new WeakMap<readonly string[], readonly string[]>()
-
-function toContractResponse({ status, headers, length, body, memory }: FnResponse): FnResponse {
-  let known = translatedHeads.get(headers)
-  if (known === undefined) {
-    known = contractHeaders(status, headers)
-    translatedHeads.set(headers, known)
-  }
-  return { status: 200, headers: known, length, body, memory }
+export function serverHeadInContract(head: ParsedResponseHead): ParsedResponseHead {
+  return { ...head, status: 200, headers: contractHeaders(head.status, head.headers) }
 }
 
 export class PlainClient extends Client {
@@ -115,48 +101,13 @@ export class PlainClient extends Client {
     sink: ExchangeSink,
   ): Exchange {
     const outgoing = { body, length, frames, method: trigger.method }
-    return super.exchange(plainHead(fndHeaders, trigger, this.#own), outgoing, new PlainSink(sink))
-  }
-}
-
-/** The client for fnd's runtime, which speaks the contract and takes handshakes as `GET /call`. */
-export class RuntimeClient extends Client {
-  readonly takesWebSockets = true
-
-  override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
-    if (request.frames === undefined) return super.exchange(head, request, sink)
-    // The runtime's server needs these under their own names, the handler with the prefix.
-    const needed =
-      /^(?:fn-http-h-(?=sec))?((?:upgrade|connection|sec-websocket-(?:key|version)):.*)/gm
-    const handshake = head.replace('POST', 'GET').replace(needed, `$1\r\n${callerPrefix}$1`)
-    return super.exchange(handshake, request, {
-      onResponse: response =>
-        sink.onResponse(response.status === 101 ? toContractResponse(response) : response),
-      onExchangeFinished: (status, failure) => sink.onExchangeFinished(status, failure),
-    })
-  }
-}
-
-class PlainSink implements ExchangeSink {
-  readonly #sink: ExchangeSink
-  #status = 200
-
-  constructor(sink: ExchangeSink) {
-    this.#sink = sink
-  }
-
-  earlyHints(headers: readonly string[]): void {
-    this.#sink.earlyHints?.(headers)
-  }
-
-  onResponse(response: FnResponse): void {
-    // fnd's runtime reports an app that threw as an FDK does.
-    if (response.status === 502 && response.headers.includes('fn-fdk-version')) this.#status = 502
-    this.#sink.onResponse(this.#status === 200 ? toContractResponse(response) : response)
+    return super.exchange(plainHead(fndHeaders, trigger, this.#own), outgoing, sink)
   }
 
   /** A server that responded is healthy, whatever its status was. */
-  onExchangeFinished(status: number, failure: ExchangeFailure | null): void {
-    this.#sink.onExchangeFinished(status === 0 ? 0 : this.#status, failure)
+  override inContract(head: ParsedResponseHead): ParsedResponseHead {
+    // fnd's runtime reports an app that threw as an FDK does.
+    const hasThrown = head.status === 502 && head.headers.includes('fn-fdk-version')
+    return hasThrown ? head : serverHeadInContract(head)
   }
 }

@@ -16,7 +16,7 @@ import { interceptOwnPorts } from './own-ports.ts'
 import { serveCalls } from './server.ts'
 import { openTickets } from './tickets.ts'
 
-const calls = new Calls(`node/${process.versions.node}`)
+const calls = new Calls()
 let mainFile = ''
 
 const node: Engine = {

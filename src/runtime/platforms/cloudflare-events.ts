@@ -1,5 +1,5 @@
 /** Calls a Worker's `scheduled` and `queue` handlers. */
-import { traceContextOf } from '../contract.ts'
+import type { Call } from '../call.ts'
 import type { QueuedCall, ScheduledStart } from '../queued.ts'
 import { finalFailureResponse, payloadFrom, queuedCallOf, retryResponse } from '../queued.ts'
 import { WorkerEntrypoint } from './globals.ts'
@@ -36,20 +36,20 @@ export function eventsCaller(
   { fetch, scheduled, queue }: WorkerHandlers,
   env: Env,
   context: object,
-): (request: Request) => Promise<Response> | undefined {
+): (call: Call) => Promise<Response> | undefined {
   const settings = { ...env }
-  const runner = (handler: Handler, { headers }: Request): Run => {
-    const own = { ...context, traceContext: traceContextOf(headers) }
+  const runner = (handler: Handler, { traceContext }: Call): Run => {
+    const own = { ...context, traceContext }
     return event => runToEnd(waitUntil => handler(event, settings, { ...own, waitUntil }))
   }
-  return request => {
-    const call = queuedCallOf(request.headers)
-    if (call === undefined) return undefined
-    if (call.schedule && scheduled) return runScheduled(runner(scheduled, request), call.schedule)
+  return call => {
+    const queued = queuedCallOf(call)
+    if (queued === undefined) return undefined
+    if (queued.schedule && scheduled) return runScheduled(runner(scheduled, call), queued.schedule)
     // Anyone can queue a request to a trigger, and must not get past the checks in `fetch` by that.
-    const isForFetch = fetch !== undefined && (call.isHttp || call.schedule !== undefined)
+    const isForFetch = fetch !== undefined && (queued.isHttp || queued.schedule !== undefined)
     if (isForFetch || queue === undefined) return undefined
-    return runQueue(runner(queue, request), env.FN_FN_NAME ?? '', call, request)
+    return runQueue(runner(queue, call), env.FN_FN_NAME ?? '', queued, call)
   }
 }
 
@@ -104,7 +104,7 @@ async function runQueue(
   run: Run,
   queue: string,
   { id, acceptedMs, attempt }: QueuedCall,
-  request: Request,
+  call: Call,
 ): Promise<Response> {
   let decided: Response | undefined
   const ack = () => {
@@ -113,7 +113,7 @@ async function runQueue(
   const retry = (options?: { delaySeconds?: number }) => {
     decided ??= retryResponse('queue() asked for a retry.', options?.delaySeconds)
   }
-  const payload = await payloadFrom(request)
+  const payload = await payloadFrom(call)
   const body = payload instanceof Uint8Array ? payload.buffer : payload
   const message = { id, timestamp: new Date(acceptedMs), body, attempts: attempt, ack, retry }
   try {

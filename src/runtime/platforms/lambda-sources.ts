@@ -1,7 +1,8 @@
 /** Lambda's events from sources other than HTTP: a direct invocation, EventBridge and SQS. */
 import { builtins } from '#builtins'
 import { strictTextOf } from '../../base/text.ts'
-import { inputFrom, traceContextOf } from '../contract.ts'
+import type { Call } from '../call.ts'
+import { inputFrom } from '../input.ts'
 import { documentIn, payloadFrom, type QueuedCall } from '../queued.ts'
 
 type Env = Readonly<Record<string, string>>
@@ -11,24 +12,24 @@ export function arnOf(service: string, resource: string): string {
 }
 
 /** A schedule's body replaces the event, as the constant input of an EventBridge rule does. */
-export async function directEventOf(request: Request, call?: QueuedCall): Promise<unknown> {
-  const isJson = /[/+]json/i.test(request.headers.get('content-type') ?? '')
-  const payload = await (call?.schedule ? inputFrom : payloadFrom)(request)
+export async function directEventOf(call: Call, queued?: QueuedCall): Promise<unknown> {
+  const isJson = /[/+]json/i.test(call.request.headers.get('content-type') ?? '')
+  const payload = await (queued?.schedule ? inputFrom : payloadFrom)(call)
   const isEmpty =
     payload === undefined ||
     (payload === '' && !isJson) ||
     (payload instanceof Uint8Array && payload.length === 0)
   if (!isEmpty) return payload
-  if (call?.schedule === undefined) return {}
+  if (queued?.schedule === undefined) return {}
   return {
     version: '0',
-    id: call.id,
+    id: queued.id,
     'detail-type': 'Scheduled Event',
     source: 'aws.events',
     account: '0',
-    time: new Date(call.schedule.atMs).toISOString().replace(/\.\d+/, ''),
+    time: new Date(queued.schedule.atMs).toISOString().replace(/\.\d+/, ''),
     region: 'local',
-    resources: [arnOf('events', `rule/${call.schedule.name}`)],
+    resources: [arnOf('events', `rule/${queued.schedule.name}`)],
     detail: {},
   }
 }
@@ -58,7 +59,7 @@ function readsOnlyRecords(code: string): boolean {
 
 /** A payload that has `Records` already is the event. Undefined if the body is not text. */
 export async function sqsEventOf(
-  request: Request,
+  { request, traceContext }: Call,
   { id, attempt, acceptedMs, isHttp }: QueuedCall,
   env: Env,
 ): Promise<object | undefined> {
@@ -78,7 +79,7 @@ export async function sqsEventOf(
       ApproximateFirstReceiveTimestamp: String(acceptedMs),
     },
     messageAttributes: Object.fromEntries(
-      Object.entries(traceContextOf(request.headers) ?? {}).map(([name, stringValue]) => [
+      Object.entries(traceContext ?? {}).map(([name, stringValue]) => [
         name,
         { stringValue, stringListValues: [], binaryListValues: [], dataType: 'String' },
       ]),

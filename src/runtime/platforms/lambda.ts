@@ -7,15 +7,9 @@ import type { PassThrough } from 'node:stream'
 import { builtins } from '#builtins'
 import { strictTextOf } from '../../base/text.ts'
 import { queryOf } from '../../http/url.ts'
+import type { Call } from '../call.ts'
 import { peerOf } from '../caller.ts'
-import type { FdkInfo } from '../contract.ts'
-import {
-  callerRequest,
-  encodeResponse,
-  encodeValue,
-  isTrigger,
-  traceContextOf,
-} from '../contract.ts'
+import { encodeResponse, encodeValue } from '../encode.ts'
 import { isRequestListener } from '../node.ts'
 import { documentIn, finalFailureResponse, queuedCallOf, retryResponse } from '../queued.ts'
 import { arnOf, directEventOf, reportsFailure, sqsEventOf, takesSqs } from './lambda-sources.ts'
@@ -68,33 +62,29 @@ export function takesEvent(call: unknown): call is LambdaHandler {
   return streams in call || /^[^(]*\(_?event\b/.test(text) || buildsResponse
 }
 
-export function lambdaCaller(
-  handler: LambdaHandler,
-  env: Env,
-  stamp: FdkInfo,
-): (request: Request) => Promise<Response> {
+export function lambdaCaller(handler: LambdaHandler, env: Env): (call: Call) => Promise<Response> {
   const routes = routesOf(handler)
   const isConsumer = takesSqs(builtins.sourceOf(handler), env)
-  return async request => {
-    const call = queuedCallOf(request.headers)
-    const isTick = call?.schedule !== undefined && request.headers.get('content-length') === '0'
-    const isMessage = isConsumer && call !== undefined && !isTick
-    const isHttp = !isMessage && (call?.isHttp ?? isTrigger(request.headers))
+  return async call => {
+    const queued = queuedCallOf(call)
+    const isTick = queued?.schedule !== undefined && !call.hasBody
+    const isMessage = isConsumer && queued !== undefined && !isTick
+    const isHttp = !isMessage && (queued?.isHttp ?? call.isTrigger)
     let event: unknown
-    if (isMessage) event = await sqsEventOf(request, call, env)
-    else if (isHttp) event = await eventOf(callerRequest(request, rootUrl, true), routes)
-    else event = await directEventOf(request, call)
-    if (event === undefined) return encodeResponse(finalFailureResponse(notText), stamp)
-    const context = contextOf(request.headers, env)
+    if (isMessage) event = await sqsEventOf(call, queued, env)
+    else if (isHttp) event = await eventOf(call.callerRequest(rootUrl, true), routes)
+    else event = await directEventOf(call, queued)
+    if (event === undefined) return encodeResponse(finalFailureResponse(notText))
+    const context = contextOf(call, env)
     if (handler[streams] === true)
-      return encodeResponse(await invokeStreaming(handler, event, context), stamp)
+      return encodeResponse(await invokeStreaming(handler, event, context))
     const value = await invoke(handler, event, context)
     if (isMessage && reportsFailure(value))
-      return encodeResponse(retryResponse('The handler returned batchItemFailures.'), stamp)
+      return encodeResponse(retryResponse('The handler returned batchItemFailures.'))
     const isResponse = /^\d{3}$/.test(String((value as LambdaResponse | undefined)?.statusCode))
-    if (isHttp && isResponse) return encodeResponse(responseOf(value as LambdaResponse), stamp)
+    if (isHttp && isResponse) return encodeResponse(responseOf(value as LambdaResponse))
     const headers = new Headers({ 'content-type': 'application/json' })
-    return encodeValue(isHttp ? value : asJson(value), 200, headers, stamp)
+    return encodeValue(isHttp ? value : asJson(value), 200, headers)
   }
 }
 
@@ -238,10 +228,9 @@ async function eventOf(request: Request, routes: Routes): Promise<object> {
   }
 }
 
-function contextOf(headers: Headers, env: Env): object {
+function contextOf({ request: { headers }, traceContext }: Call, env: Env): object {
   const deadlineMs = Date.parse(headers.get('fn-deadline') ?? '')
   const name = env.FN_FN_NAME ?? ''
-  const traceContext = traceContextOf(headers)
   return {
     ...(traceContext && { traceContext }),
     functionName: name,

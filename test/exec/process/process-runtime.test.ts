@@ -1,4 +1,4 @@
-/** Tests the forms of JavaScript function that the worker serves over Fn's http-stream contract. */
+/** Tests the forms of JavaScript function that the runtime serves, through the runtime's client. */
 
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
@@ -168,13 +168,6 @@ test('fetch: an exception or a non-Response is a 502 with a JSON message', async
   }
   await until(() => output.of(instance.id, 'stderr').includes('async fault'), 'the error is logged')
   expect(output.of(instance.id, 'stderr')).toContain(`\x1e${callId}\x1fError in function:`)
-})
-
-test('other methods and paths get a 400', async () => {
-  const instance = await startFunction(echoRequest)
-  const get = await call(instance, {}, { method: 'GET' })
-  const path = await call(instance, {}, { path: '/other/call' })
-  expect([get.status, path.status]).toEqual([400, 400])
 })
 
 test('handler: input is parsed by content type', async () => {

@@ -54,10 +54,10 @@ describe('the headers of a response', () => {
       multiValueHeaders: { Vary: [undefined, 'a'], Link: undefined },
       cookies: [undefined],
     })
-    expect([...headers].filter(([name]) => !/^fn-(fdk|http-status)/.test(name))).toEqual([
+    expect([...headers]).toEqual([
       ['content-type', 'text/plain;charset=UTF-8'],
-      ['fn-http-h-count', '0'],
-      ['fn-http-h-vary', 'a'],
+      ['count', '0'],
+      ['vary', 'a'],
     ])
   })
 
@@ -69,7 +69,7 @@ describe('the headers of a response', () => {
     })
     expect(headers.getSetCookie()).toEqual(['a=1', 'b=2', 'c=3'])
     expect(headers.get('content-type')).toBe('text/html')
-    expect(headers.get('fn-http-h-vary')).toBe('a, b')
+    expect(headers.get('vary')).toBe('a, b')
   })
 })
 

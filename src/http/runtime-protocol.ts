@@ -1,0 +1,41 @@
+/**
+ * How fnd calls a handler in its own runtime. Both ends always belong to the same executable.
+ *
+ * A call is a POST, and a WebSocket handshake a GET. Headers travel under their own names in both
+ * directions, so that neither end has to rename them. What HTTP would change or act on travels
+ * apart: in a request as `CallMetadata`, and in a response under `escapePrefix`. The response's
+ * status is 200 unless the handler has thrown.
+ */
+
+/** Holds `CallMetadata` as JSON. A call by id usually has none. */
+export const metadataHeader = 'fnd-call'
+
+/** In each list of headers, lower-case name and value alternate. */
+export interface CallMetadata {
+  /** The URL as the caller requested it. Undefined for a call by id. */
+  readonly url?: string | undefined
+  readonly method?: string | undefined
+  /** The mount path, for a trigger whose path ends in `*`. */
+  readonly prefix?: string | undefined
+  /** The caller's headers that the connection to the runtime cannot carry, such as `host`. */
+  readonly escaped: readonly string[]
+  /** The headers of an invocation that describes a request in Fn's terms, apart from those terms. */
+  readonly outer?: readonly string[] | undefined
+}
+
+/** Holds the handler's status, unless that is 200. */
+export const statusHeader = 'fn-http-status'
+
+/** A response's header with this prefix is passed on as it is; so is the status. */
+export const escapePrefix = 'fn-http-'
+
+/** The headers that the runtime's server adds to a response. A handler's own are escaped. */
+export const serverHeaders: ReadonlySet<string> = new Set([
+  'connection',
+  'content-disposition',
+  'content-length',
+  'content-range',
+  'date',
+  'keep-alive',
+  'transfer-encoding',
+])
