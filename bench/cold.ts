@@ -1,15 +1,17 @@
 /**
  * Measures the cold start of a TypeScript function, from the request to the first response byte:
- * through fnd with and without spare runtimes, and with the same code on a plain Bun server (no
+ * through fnd with and without spare runtimes, and with the bare runtime on the same bundle (no
  * fnd, no sandbox). The sides alternate in each round. Every trial needs a new instance, and runs
  * while nothing else is starting.
  *
  * npm run bench -- cold [--rounds N] [--pause MS]
  */
 
-import { existsSync, writeFileSync } from 'node:fs'
+import { lstatSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { runtimeSource } from '../src/runtime/source.ts'
+import type { RuntimeJob } from '../src/runtime/start.ts'
 import {
   printFigures,
   quantile,
@@ -103,20 +105,32 @@ async function blockedTrial(side: Side, version: string): Promise<void> {
   side.blockedMs.push(Math.max(0, longestMs - quietMs))
 }
 
-/** Starts a plain server on the Bun that fnd embeds. */
-async function bareTrial(dir: string, version: number): Promise<number> {
-  const socket = join(dir, `bare-${version}.sock`)
+/** Starts the runtime without fnd, as the process driver would at level `process`. */
+async function bareTrial(dir: string, version: number, bundleDir: string): Promise<number> {
+  const sockets = join(dir, `bare-${version}`)
+  mkdirSync(sockets)
+  const socket = join(sockets, 'lsnr.sock')
+  const environment = { FN_FORMAT: 'http-stream', FN_LISTENER: `unix:${socket}` }
   const startedMs = performance.now()
-  const child = Bun.spawn([binary, join(dir, 'serve.js'), socket], {
-    env: { BUN_BE_BUN: '1', BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0' },
+  const child = Bun.spawn([binary, join(dir, 'worker.js')], {
+    env: { ...environment, BUN_BE_BUN: '1', BUN_RUNTIME_TRANSPILER_CACHE_PATH: '0' },
+    stdin: 'pipe',
     stdout: 'ignore',
     stderr: 'inherit',
   })
-  while (!existsSync(socket)) {
+  const manifest = { kind: 'module', entry: 'hello.js' } as const
+  const job: RuntimeJob = { env: environment, cwd: bundleDir, manifest }
+  child.stdin.write(`${JSON.stringify(job)}\n`)
+  await child.stdin.end()
+  while (lstatSync(socket, { throwIfNoEntry: false }) === undefined) {
     if (child.exitCode !== null) throw new Error('the bare runtime exited before it listened')
     await Bun.sleep(1)
   }
-  const { firstByteMs } = await timedRequest({ unix: socket }, requestText('POST', '/'), startedMs)
+  const { firstByteMs } = await timedRequest(
+    { unix: socket },
+    requestText('POST', '/call'),
+    startedMs,
+  )
   child.kill('SIGKILL')
   await child.exited
   return firstByteMs
@@ -126,16 +140,15 @@ await using withSpares = await BenchFnd.start()
 await using without = await BenchFnd.start({ FND_SPARE_WORKERS: '0' })
 const spared = await openSide(withSpares)
 const direct = await openSide(without)
+const bundleDir = join(without.dir, 'bundle')
+mkdirSync(bundleDir)
 const javascript = new Bun.Transpiler({ loader: 'ts' }).transformSync(helloSource)
-writeFileSync(join(without.dir, 'hello.js'), javascript)
-writeFileSync(
-  join(without.dir, 'serve.js'),
-  "import hello from './hello.js'\nBun.serve({ unix: process.argv[2], fetch: hello.fetch })\n",
-)
+writeFileSync(join(bundleDir, 'hello.js'), javascript)
+writeFileSync(join(without.dir, 'worker.js'), await runtimeSource())
 
 const bareMs: number[] = []
 for (let round = 0; round < rounds; round += 1) {
-  bareMs.push(await bareTrial(without.dir, round))
+  bareMs.push(await bareTrial(without.dir, round, bundleDir))
   await trial(direct, `cold-${round}`)
   await trial(spared, `cold-${round}`)
 }
@@ -169,8 +182,8 @@ printFigures([
     unit: '',
     targetMax: withSparesMax,
   },
-  // The release check compares these times. Each build embeds its own Bun, so the ratios of two
-  // builds can have different baselines.
+  // The release check compares these times. Each build embeds its own runtime, so the ratios of two
+  // builds have different baselines.
   { name: 'time without spares', value: median(direct.firstByteMs), unit: 'ms', isLowerBetter },
   { name: 'time with spares', value: median(spared.firstByteMs), unit: 'ms', isLowerBetter },
 ])
