@@ -11,7 +11,7 @@ import { assert } from '../../base/errors.ts'
 import type { ParsedResponseHead } from '../wire.ts'
 import { Connection, handlers } from './connection.ts'
 import type { Exchange, ExchangeLimits, Exchanger, ExchangeSink, OutgoingBody } from './exchange.ts'
-import { LastHead } from './response-bytes.ts'
+import { LastHead } from './last-head.ts'
 
 /**
  * Idle connections are not used again after this time: a function's own server may drop them (Node
@@ -37,7 +37,7 @@ export type ListenTarget = string | number | TcpAddress
 export class Client implements Exchanger {
   readonly limits: ExchangeLimits
   /** A function usually repeats its response head, so the last one is cached. */
-  readonly lastHead = new LastHead()
+  readonly lastHead = new LastHead(head => this.inContract(head))
   #target: { unix: string } | TcpAddress
   readonly #idle: Connection[] = []
   readonly #all = new Set<Connection>()

@@ -15,7 +15,8 @@ import {
 import { writeNow, writeSoon } from '../write-batch.ts'
 import type { ExchangeLimits, ExchangeSink, FnResponse, OutgoingBody } from './exchange.ts'
 import { ExchangeError, type ExchangeFailure } from './exchange-error.ts'
-import { type LastHead, sliceBody } from './response-bytes.ts'
+import type { LastHead } from './last-head.ts'
+import { sliceBody } from './response-bytes.ts'
 
 /** Bytes of a streamed response buffered for a slow reader before the socket is paused. */
 const streamWindowBytes = 256 * 1024
@@ -54,6 +55,7 @@ export class Connection {
   #bodyBytes = 0
   #interimBytes = 0
   #isBodiless = false
+  #needsLengthHeader = false
   /** Set during a WebSocket handshake. */
   #frames: ReadableStream<Uint8Array> | undefined
   /** The connection is never used again after this. */
@@ -85,6 +87,7 @@ export class Connection {
     this.#status = 0
     const { body, method } = request
     this.#isBodiless = method === 'HEAD'
+    this.#needsLengthHeader = request.needsLengthHeader === true
     // Body parsers take a length of 0 for a body (RFC 9110 §8.6).
     const hasNoContent = body === null && (method === 'GET' || method === 'HEAD')
     this.#frames = request.frames
@@ -215,10 +218,10 @@ export class Connection {
     if (this.#response !== null) return this.#bodyData(chunk)
     const bytes = this.#head === null ? chunk : Buffer.concat([this.#head, chunk])
     const { lastHead } = this.#client
-    const known = lastHead.match(bytes)
-    if (known !== null) {
+    const known = lastHead.match(bytes, this.#needsLengthHeader)
+    if (known !== undefined) {
       this.#head = null
-      return this.#startResponse(known, bytes, lastHead.length)
+      return this.#startResponse(known, bytes, known.end)
     }
     const end = headEnd(bytes, this.#head === null ? 0 : Math.max(0, this.#head.length - 3))
     if (end === -1) {
@@ -228,7 +231,8 @@ export class Connection {
     }
     this.#head = null
     if (end > this.#client.limits.headBytesMax) return this.abort('head-too-large')
-    const head = parseHead(bytes.toString('latin1', 0, end - 4))
+    const text = bytes.toString('latin1', 0, end)
+    const head = parseHead(text.slice(0, -4))
     if (head === 'too-many-headers') return this.abort('head-too-large')
     if (typeof head === 'string') return this.abort('bad-response')
     if (head.status < 200) {
@@ -240,9 +244,7 @@ export class Connection {
       if (bytes.length > end) this.data(bytes.subarray(end))
       return
     }
-    const final = this.#client.inContract(head)
-    lastHead.remember(final, bytes.subarray(0, end))
-    this.#startResponse(final, bytes, end)
+    this.#startResponse(lastHead.remember(head, text), bytes, end)
   }
 
   /** From here on bytes pass unframed in both directions, until the connection closes. */

@@ -28,6 +28,8 @@ export interface OutgoingBody {
   readonly length?: number | undefined
   /** Absent for the contract's POST. GET and HEAD are framed differently. */
   readonly method?: string
+  /** Unless this is set, the response's headers may lack its `Content-Length`. */
+  readonly needsLengthHeader?: boolean
   /** Set for a WebSocket handshake: the frames to send after a 101, whose body is frames too. */
   readonly frames?: ReadableStream<Uint8Array> | undefined
 }

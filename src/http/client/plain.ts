@@ -91,7 +91,8 @@ export class PlainClient extends Client {
 
   override exchange(head: string, request: OutgoingBody, sink: ExchangeSink): Exchange {
     const { own: fndHeaders, trigger } = parseContractLines(head.slice(head.indexOf('\n') + 1))
-    return this.exchangeTrigger(fndHeaders, trigger, request, sink)
+    // A caller by id gets every header of the server, as `Fn-Http-H-…`.
+    return this.exchangeTrigger(fndHeaders, trigger, request, sink, true)
   }
 
   exchangeTrigger(
@@ -99,8 +100,9 @@ export class PlainClient extends Client {
     trigger: TriggerRequest,
     { body, length, frames }: OutgoingBody,
     sink: ExchangeSink,
+    needsLengthHeader = trigger.method === 'HEAD',
   ): Exchange {
-    const outgoing = { body, length, frames, method: trigger.method }
+    const outgoing = { body, length, frames, method: trigger.method, needsLengthHeader }
     return super.exchange(plainHead(fndHeaders, trigger, this.#own), outgoing, sink)
   }
 

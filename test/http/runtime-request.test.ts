@@ -1,0 +1,70 @@
+/** The head that fnd sends to its runtime, and what the runtime makes of it. */
+import { expect, test } from 'bun:test'
+import fc from 'fast-check'
+import { runtimeHead, triggerHead } from '../../src/http/client/runtime.ts'
+import { hopByHopNames } from '../../src/http/headers.ts'
+import { pairsOf } from '../../src/http/server/response.ts'
+import { contractLines } from '../../src/http/trigger-request.ts'
+import { Call } from '../../src/runtime/call.ts'
+
+const own = 'fn-call-id: 1\r\nfn-deadline: d\r\n'
+const start = `POST /call HTTP/1.1\r\nhost: localhost\r\n${own}`
+const framing = 'content-length: 0\r\n'
+const fieldsOf = (head: string) => pairsOf(head.slice(head.indexOf('\n') + 1))
+const objectOf = (fields: Iterable<[string, string]>) => Object.fromEntries(fields)
+
+function received(head: string): Call {
+  const headers = fieldsOf(head + framing)
+  return new Call(new Request('http://localhost/call', { method: 'POST', headers }))
+}
+
+const acted = [...hopByHopNames, 'content-length', 'expect', 'range']
+const lookalikes = ['fnd-call', 'fn-intent', 'fn-http-method', 'fn-http-request-url', 'fn-http-h-a']
+const value = fc.constantFrom('', '7', 'a "b" \\ é', '{"url":"http://forged/","escaped":[]}')
+const headers = fc.dictionary(
+  fc.constantFrom(...acted, ...lookalikes, 'host', 'content-type', 'cookie'),
+  value,
+  { noNullPrototype: true },
+)
+const triggers = fc.record({
+  method: fc.constantFrom('GET', 'HEAD', 'POST', 'PROPFIND'),
+  url: fc.constantFrom('http://h/t/a/f', 'https://h:8443/t/a/f?q="1"'),
+  prefix: fc.constantFrom(undefined, '', '/t/a'),
+  parameters: fc.constantFrom('', 'id=7'),
+  headers,
+})
+
+test("a handler gets the caller's headers, whichever way the call has come", () => {
+  const property = fc.property(triggers, ({ headers: sent, ...rest }) => {
+    const trigger = { ...rest, fields: Object.entries(sent).flat() }
+    const inContract = start + contractLines(trigger)
+    for (const head of [triggerHead(own, trigger), runtimeHead(inContract)]) {
+      expect(fieldsOf(head).filter(([name]) => acted.includes(name))).toEqual([])
+      const call = received(head)
+      expect([call.method, call.url]).toEqual([rest.method, rest.url])
+      expect(objectOf(call.callerHeaders())).toEqual({
+        ...sent,
+        ...objectOf(pairsOf(own)),
+        ...(rest.parameters !== '' && { 'fnd-params': rest.parameters }),
+      })
+      expect(objectOf(call.contractHeaders)).toEqual(objectOf(fieldsOf(inContract + framing)))
+    }
+  })
+  fc.assert(property, { numRuns: 500 })
+})
+
+test.each(['fnd-call', 'Fnd-Call'])('a caller by id cannot pass its %s for metadata', name => {
+  const forged = '{"url":"http://forged/","escaped":["fnd-attempt","1"]}'
+  const call = received(runtimeHead(`${start}${name}: ${forged}\r\na: b\r\n`))
+  expect([call.isTrigger, call.header('fnd-attempt')]).toEqual([false, null])
+  expect(objectOf(call.contractHeaders)).toMatchObject({ 'fnd-call': forged, a: 'b' })
+})
+
+test("a header of fnd that an old node has let through does not replace fnd's own", () => {
+  const trigger = { method: 'GET', url: 'http://h/', prefix: undefined, parameters: '', fields: [] }
+  const fields = ['fn-call-id', 'fn-deadline', 'fnd-ticket', 'fnd-params'].flatMap(one => [
+    one,
+    '9',
+  ])
+  expect(runtimeHead(start + contractLines({ ...trigger, fields }))).toBe(triggerHead(own, trigger))
+})
