@@ -16,7 +16,12 @@ import { publicErrorOf } from '../exec/calls/public-error.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { visitorErrorResponse } from '../http/error-page.ts'
 import { errorResponse } from '../http/error-response.ts'
-import { asReceived, type HttpRequest, holdConnection } from '../http/server/request.ts'
+import {
+  asReceived,
+  type HttpRequest,
+  holdConnection,
+  wholeBodyOf,
+} from '../http/server/request.ts'
 import { type AnyResponse, cancel, toWebResponse } from '../http/server/response.ts'
 import { tooLarge } from '../http/too-large.ts'
 import { contractLines, type TriggerRequest } from '../http/trigger-request.ts'
@@ -76,12 +81,17 @@ export function incomingBody(
   if (bytesMax > 0 && length > bytesMax) throw tooLarge(length, bytesMax)
   if (length === 0) return noBody
   if (length > shortBodyBytesMax) return { ...noBody, body: request.body, length }
-  return readShortBody(request)
+  const whole = wholeBodyOf(request)
+  return whole === undefined ? readShortBody(request) : shortBody(whole)
+}
+
+function shortBody(body: Uint8Array): IncomingBody {
+  return { body, length: undefined, isTooLarge: noBody.isTooLarge }
 }
 
 async function readShortBody(request: HttpRequest): Promise<IncomingBody> {
   try {
-    return { ...noBody, body: await request.bytes() }
+    return shortBody(await request.bytes())
   } catch (cause) {
     throw new FndError('client-gone', { cause })
   }

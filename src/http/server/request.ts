@@ -57,6 +57,11 @@ export class ServerRequest implements HttpRequest {
     return this.#interim?.peerPort
   }
 
+  /** The body, if it has arrived in one piece and is still unread. */
+  get wholeBody(): Uint8Array | undefined {
+    return this.#body?.whole
+  }
+
   bytes(): Promise<Uint8Array> {
     return this.#body?.bytes() ?? Promise.resolve(new Uint8Array())
   }
@@ -81,7 +86,7 @@ export class ServerRequest implements HttpRequest {
     const { method } = this
     const headers = new Headers()
     this.headers.forEach((value, name) => void headers.append(name, value))
-    const body = (this.#body?.whole ?? this.body) as Bun.BodyInit | null
+    const body = (this.wholeBody ?? this.body) as Bun.BodyInit | null
     return new RoutedRequest(this, { method, headers, body })
   }
 }
@@ -118,6 +123,11 @@ function originalOf(request: HttpRequest): ServerRequest | undefined {
 /** Returns the same object for a request before and after the router. */
 export function asReceived(request: HttpRequest): HttpRequest {
   return originalOf(request) ?? request
+}
+
+/** A short body usually comes with its head, and then there is nothing to wait for. */
+export function wholeBodyOf(request: HttpRequest): Uint8Array | undefined {
+  return originalOf(request)?.wholeBody
 }
 
 export function clientAddress(request: HttpRequest): string {
