@@ -50,6 +50,15 @@ export class BenchServer extends Launcher {
     this.launch([this.#program, ...(join === undefined ? [] : ['--join', `127.0.0.1:${join}`])])
   }
 
+  /**
+   * Like `spawn`, but in a session of its own, as under systemd. Linux may share the cores by
+   * session, and fnd would then compete with the load generator for one share.
+   */
+  spawnAsDaemon(): void {
+    // Ctrl-C does not reach another session, so the server stops when this process exits.
+    this.launch(['setpriv', '--pdeathsig', 'TERM', 'setsid', this.#program])
+  }
+
   /** Polls /healthz every millisecond, because benchmarks measure the time until it responds. */
   async waitUntilHealthy(): Promise<void> {
     while (!(await fetch(`${this.url}/healthz`).catch(() => undefined))?.ok) {
@@ -63,6 +72,13 @@ export class BenchFnd extends BenchServer implements AsyncDisposable {
   static async start(env: Variables = {}, program = binary): Promise<BenchFnd> {
     const fnd = new BenchFnd(await freePort(), env, program)
     fnd.spawn()
+    await fnd.waitUntilHealthy()
+    return fnd
+  }
+
+  static async startAsDaemon(): Promise<BenchFnd> {
+    const fnd = new BenchFnd(await freePort(), {})
+    fnd.spawnAsDaemon()
     await fnd.waitUntilHealthy()
     return fnd
   }

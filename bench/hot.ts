@@ -137,7 +137,7 @@ async function runRounds(load: Load): Promise<Map<Form | Baseline, number[]>> {
   return new Map(runs.map(({ key, turns }) => [key, turns.map(turn => turn.perSecond)]))
 }
 
-await using fnd = await BenchFnd.start()
+await using fnd = await BenchFnd.startAsDaemon()
 await using stack = new AsyncDisposableStack()
 const sides = new Map<Form | Baseline, Side>()
 for (const key of chosenSides) {
