@@ -1,24 +1,33 @@
 /**
  * How fnd calls a handler in its own runtime. Both ends always belong to the same executable.
  *
- * A call is a POST, and a WebSocket handshake a GET. Headers travel under their own names in both
- * directions, so that neither end has to rename them. What HTTP would change or act on travels
- * apart: in a request as `CallMetadata`, and in a response under `escapePrefix`. The response's
- * status is 200 unless the handler has thrown.
+ * Headers travel under their own names in both directions, so that neither end has to rename them.
+ * What HTTP would change or act on travels apart: in a request as `CallMetadata`, and in a response
+ * under `escapePrefix`. The response's status is 200 unless the handler has thrown.
  */
 
-/** Holds `CallMetadata` as JSON. A call by id usually has none. */
+/** Holds `CallMetadata` as JSON. A request without it is a trigger's, exactly as it was sent. */
 export const metadataHeader = 'fnd-call'
 
 /** In each list of headers, lower-case name and value alternate. */
 export interface CallMetadata {
   /** The URL as the caller requested it. Undefined for a call by id. */
   readonly url?: string | undefined
+  /** Set only together with `escaped`. */
   readonly method?: string | undefined
   /** The mount path, for a trigger whose path ends in `*`. */
   readonly prefix?: string | undefined
-  /** The caller's headers that the connection to the runtime cannot carry, such as `host`. */
-  readonly escaped: readonly string[]
+  /**
+   * The caller's headers that the runtime's server would act on, such as `Expect`. Undefined if the
+   * request has the caller's own method and headers. Otherwise it is a POST, or for a WebSocket
+   * handshake a GET, whose `Host` and framing are fnd's.
+   */
+  readonly escaped?: readonly string[] | undefined
+  /**
+   * Set unless the body is valid UTF-8. Bun reads a body much faster as text than as bytes, but
+   * would replace the invalid ones.
+   */
+  readonly mayBeBinary?: true | undefined
   /** The headers of an invocation that describes a request in Fn's terms, apart from those terms. */
   readonly outer?: readonly string[] | undefined
 }

@@ -25,9 +25,7 @@ export interface Builtins {
   /** The source of a function without comments, in the layout in which Bun prints it. */
   sourceOf(call: unknown): string
   /** Accepts any method, and a stream as the body of each. */
-  newRequest(url: string, init: RequestInit): Request
-  /** Copies a POST with a short body, and gives the copy another URL and method. */
-  copyRequest(url: string, method: string, request: Request): Request
+  newRequest(url: string, init: RequestInit | Request): Request
   /** Whether the headers of a response can be changed, and describe its body. */
   isEditable(response: Response): boolean
 }
@@ -41,9 +39,5 @@ export const builtins: Builtins = {
   stripAnsi: text => Bun.stripANSI(text),
   sourceOf: call => Function.prototype.toString.call(call),
   newRequest: (url, init) => new Request(url, init),
-  copyRequest(url, method, request) {
-    const copy = new Request(url, request)
-    return method === 'POST' ? copy : new Request(copy, { method })
-  },
   isEditable: () => true,
 }

@@ -15,31 +15,25 @@ export function hasShortBody(headers: Headers): boolean {
   return length > 0 && length <= shortBodyBytesMax
 }
 
-/** These describe the connection to fnd. The caller's own are in `CallMetadata.escaped`. */
+/** Where `CallMetadata.escaped` is set, these describe the connection to fnd. */
 const connectionNames = ['host', 'content-length', 'transfer-encoding']
 
 /** The headers that have no prefix in Fn's contract. */
-const unprefixedNames = new Set([
-  ...connectionNames,
-  'content-type',
-  'fn-call-id',
-  'fn-deadline',
-  'fnd-params',
-])
-
-const byId: CallMetadata = { escaped: [] }
+const unprefixedNames = new Set(['content-type', 'fn-call-id', 'fn-deadline', 'fnd-params'])
 
 export class Call {
-  /** The request from fnd. Its body is the caller's, but its method and URL are not. */
+  /** The request from fnd. Its body is the caller's, but its URL may not be. */
   readonly request: Request
   readonly #metadata: CallMetadata
+  readonly #isOwnUrl: boolean
   #contractHeaders: Headers | undefined
 
   constructor(request: Request) {
     const { headers } = request
     const text = headers.get(metadataHeader)
     this.request = request
-    this.#metadata = text === null ? byId : JSON.parse(text)
+    this.#isOwnUrl = text === null
+    this.#metadata = text === null ? { url: request.url } : JSON.parse(text)
     if (text === null) return
     headers.delete(metadataHeader)
     if (!this.isTrigger) this.#unescape(headers)
@@ -49,13 +43,23 @@ export class Call {
     return this.#metadata.url !== undefined
   }
 
+  /** Whether `request` has the method and the headers that the handler is to see. */
+  get #isAsSent(): boolean {
+    return !this.isTrigger || this.#metadata.escaped === undefined
+  }
+
   get hasBody(): boolean {
-    return this.request.headers.get('content-length') !== '0'
+    return this.request.method !== 'GET' && this.request.headers.get('content-length') !== '0'
+  }
+
+  /** Whether the body is known to be valid UTF-8. */
+  get isUtf8(): boolean {
+    return this.#metadata.mayBeBinary !== true
   }
 
   /** The caller's method. */
   get method(): string {
-    return this.isTrigger ? (this.#metadata.method ?? 'GET') : 'POST'
+    return this.#isAsSent ? this.request.method : (this.#metadata.method ?? 'GET')
   }
 
   /** The URL that the caller of a trigger requested. */
@@ -72,9 +76,11 @@ export class Call {
   header(name: string): string | null {
     const { headers } = this.request
     if (!this.isTrigger) return headers.get(callerPrefix + name) ?? headers.get(name)
-    const { outer = [] } = this.#metadata
-    const at = outer.findIndex((one, index) => index % 2 === 0 && one === name)
-    return headers.get(name) ?? (at === -1 ? null : (outer[at + 1] ?? null))
+    let found = headers.get(name)
+    forEachField(this.#metadata.outer, (other, value) => {
+      if (other === name) found ??= value
+    })
+    return found
   }
 
   /** The headers that the caller of a trigger sent, plus the call id, deadline and parameters. */
@@ -88,9 +94,19 @@ export class Call {
    */
   callerRequest(invokeUrl: string, isMounted = false): Request {
     const { url = invokeUrl, prefix } = this.#metadata
+    if (!isMounted && this.#isOwnUrl) return this.request
     if (!isMounted && prefix === undefined) return this.#requestAt(url)
-    const below = splitAtMountPath(url, prefix)
-    const own = this.#requestAt(url.slice(0, url.indexOf('/', 8)) + below.target)
+    return this.#mountedRequest(url, true)
+  }
+
+  /** Like `callerRequest` for a mounted handler, but without the body. */
+  callerHead(invokeUrl: string): Request {
+    return this.#mountedRequest(this.url ?? invokeUrl, false)
+  }
+
+  #mountedRequest(url: string, withBody: boolean): Request {
+    const below = splitAtMountPath(url, this.#metadata.prefix)
+    const own = this.#requestAt(url.slice(0, url.indexOf('/', 8)) + below.target, withBody)
     if (below.prefix === '') own.headers.delete('x-forwarded-prefix')
     else own.headers.set('x-forwarded-prefix', below.prefix)
     return own
@@ -103,12 +119,18 @@ export class Call {
   }
 
   #triggerInContract(): Headers {
-    const { url = '', method, prefix, escaped, outer = [] } = this.#metadata
-    const all = new Headers({ 'fn-intent': 'httprequest', 'fn-http-request-url': url })
+    const { url = '', prefix, escaped, outer } = this.#metadata
+    const { headers } = this.request
+    const all = new Headers({ host: 'localhost', 'fn-intent': 'httprequest' })
+    const method = this.#isAsSent ? this.method : this.#metadata.method
+    all.set('fn-http-request-url', url)
     if (method !== undefined) all.set('fn-http-method', method)
     if (prefix !== undefined) all.set('fnd-prefix', prefix)
-    const isHandshake = this.request.method === 'GET'
-    this.request.headers.forEach((value, name) => {
+    const isHandshake = headers.has('upgrade')
+    if (headers.has('transfer-encoding')) all.set('transfer-encoding', 'chunked')
+    else if (!isHandshake) all.set('content-length', headers.get('content-length') ?? '0')
+    headers.forEach((value, name) => {
+      if (!this.#isAsSent && connectionNames.includes(name)) return
       all.append(unprefixedNames.has(name) ? name : callerPrefix + name, value)
       if (isHandshake && /^sec-websocket-(?:key|version)$/.test(name)) all.append(name, value)
     })
@@ -117,22 +139,25 @@ export class Call {
     return all
   }
 
-  #requestAt(url: string): Request {
-    const { request, method } = this
+  #requestAt(url: string, withBody = true): Request {
+    const { request } = this
     let own: Request
-    if (hasShortBody(request.headers)) own = builtins.copyRequest(url, method, request)
-    else {
+    if (this.#isAsSent && (!this.hasBody || (withBody && hasShortBody(request.headers)))) {
+      // Bun copies a whole request fastest, but then does not normalise the URL.
+      own = builtins.newRequest(new URL(url).href, request)
+    } else {
       const { headers, signal } = request
-      const body = this.hasBody ? request.body : null
-      own = builtins.newRequest(url, { method, headers, signal, body })
+      const body = withBody ? request.body : null
+      own = builtins.newRequest(url, { method: this.method, headers, body, signal })
+      this.#restore(own.headers)
     }
-    if (!this.isTrigger) return own
-    this.#restore(own.headers)
     // `Request` escapes these in a query, which would break a signature over it.
-    return /['"<>]/.test(url) ? Object.defineProperty(own, 'url', { value: url }) : own
+    const isEscaped = this.isTrigger && /['"<>]/.test(url)
+    return isEscaped ? Object.defineProperty(own, 'url', { value: url }) : own
   }
 
   #restore(headers: Headers): Headers {
+    if (this.#isAsSent) return headers
     for (const name of connectionNames) headers.delete(name)
     this.#unescape(headers)
     return headers
@@ -145,6 +170,9 @@ export class Call {
   }
 }
 
-function forEachField(fields: readonly string[], visit: (name: string, value: string) => void) {
+type Visit = (name: string, value: string) => void
+
+function forEachField(fields: readonly string[] | undefined, visit: Visit): void {
+  if (fields === undefined) return
   for (let at = 0; at < fields.length; at += 2) visit(fields[at] ?? '', fields[at + 1] ?? '')
 }

@@ -3,19 +3,20 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { admits, recalledResponse } from './admission.ts'
 import { Call } from './call.ts'
 import { encodeError } from './encode.ts'
-import type { HandlerForm, HandlerResult } from './forms.ts'
+import type { HandlerForm } from './forms.ts'
 import { CallOutput } from './output.ts'
 import { describeThrown } from './thrown.ts'
+
+type HandlerResult = Response | Promise<Response>
 
 export class Calls {
   /** The id of the call that is running. */
   readonly ids = new AsyncLocalStorage<string>()
   readonly output = new CallOutput(this.ids)
-  #handle = (_request: Request): HandlerResult =>
-    encodeError(400, 'Invalid method', 'This instance is not ready')
+  #form: HandlerForm | undefined
 
   setHandler(form: HandlerForm): void {
-    this.#handle = form.kind === 'plain' ? form.handle : request => form.handle(new Call(request))
+    this.#form = form
   }
 
   /** The response to a request that must not run; undefined for a call. */
@@ -36,13 +37,23 @@ export class Calls {
   }
 
   readonly #runCall = (request: Request, callId: string): HandlerResult => {
+    const form = this.#form
+    if (form === undefined) return encodeError(400, 'Invalid method', 'This instance is not ready')
     try {
-      const result = this.#handle(request)
-      if (result instanceof Response) return this.#end(callId, result)
+      const result = form.kind === 'plain' ? form.handle(request) : form.handle(new Call(request))
+      if (!(result instanceof Promise)) return this.#respond(form, callId, result)
       return result.then(
-        response => this.#end(callId, response),
+        value => this.#respond(form, callId, value),
         error => this.#end(callId, this.failure(error)),
       )
+    } catch (error) {
+      return this.#end(callId, this.failure(error))
+    }
+  }
+
+  #respond({ encode }: HandlerForm, callId: string, result: unknown): Response {
+    try {
+      return this.#end(callId, encode === undefined ? (result as Response) : encode(result))
     } catch (error) {
       return this.#end(callId, this.failure(error))
     }

@@ -7,6 +7,10 @@ import { responseIn } from './responses.ts'
 
 const textType = 'text/plain;charset=utf-8'
 
+const jsonType = 'application/json'
+/** Most results are JSON, and a `Response` copies these headers faster than it builds them. */
+let jsonInit: ResponseInit | undefined
+
 type Body = string | ArrayBuffer | Blob | ReadableStream | null
 
 /** Hop-by-hop headers, which belong to the connection between fnd and the runtime. */
@@ -88,8 +92,9 @@ export function encodeValue(value: unknown, status = 200, headers?: Headers): Re
     return encodeResponse(response)
   }
   const { body, type } = bodyFrom(value)
-  if (headers === undefined && status === 200 && type !== '') {
-    return new Response(body, { headers: { 'content-type': type } })
+  if (headers === undefined && status === 200 && type === jsonType) {
+    jsonInit ??= { headers: new Headers({ 'content-type': jsonType }) }
+    return new Response(body, jsonInit)
   }
   const own = headers ?? new Headers()
   if (type !== '' && !own.has('content-type')) own.set('content-type', type)
@@ -108,7 +113,7 @@ function bodyFrom(value: unknown): { body: Body; type: string } {
   if (typeof value === 'object' && Symbol.asyncIterator in value) {
     return { body: streamFrom(value as AsyncIterable<unknown>), type: bytes }
   }
-  return { body: JSON.stringify(value), type: 'application/json' }
+  return { body: JSON.stringify(value), type: jsonType }
 }
 
 function streamFrom(chunks: AsyncIterable<unknown>): ReadableStream {

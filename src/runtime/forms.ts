@@ -36,8 +36,7 @@ import { responseIn } from './responses.ts'
 import { eventCaller, methodsCaller, methodsOf, requestCaller } from './routes.ts'
 import { waitUntil } from './stopping.ts'
 
-export type HandlerResult = Response | Promise<Response>
-type Handle = (call: Call) => HandlerResult
+type Handle = (call: Call) => unknown
 
 /** A handler for the runtime's own server, or the function's own server. */
 export type Form = HandlerForm | ServerForm
@@ -46,12 +45,15 @@ export type HandlerForm = CallForm | PlainForm
 /** A handler that fnd calls as `runtime-protocol.ts` says. An `app` has routes of its own. */
 interface CallForm {
   readonly handle: Handle
+  /** Applied to the awaited result of `handle`, unless that is already a response for fnd. */
+  readonly encode?: (result: unknown) => Response
   readonly kind: 'function' | 'app'
 }
 
 /** A framework's app, which fnd calls like any other web server. */
 interface PlainForm {
-  readonly handle: (request: Request) => HandlerResult
+  readonly handle: (request: Request) => unknown
+  readonly encode: (result: unknown) => Response
   readonly kind: 'plain'
 }
 
@@ -202,7 +204,7 @@ function functionForm(call: Method, deps: FormDeps): Form {
     const settings = { ...deps.env }
     return inputCaller(request => handler(request, settings), deps, asRequest)
   }
-  const asRequest = async (given: Call) => given.callerRequest(invokeUrl)
+  const asRequest = (given: Call) => given.callerRequest(invokeUrl)
   switch (takes) {
     case 'request':
       return webForm(requestCaller(call), deps, routes)
@@ -282,10 +284,10 @@ function isServer(value: unknown): value is Server {
 }
 
 /** `({ url }) => …` may destructure a request or an input, so each call's JSON has to decide. */
-async function hasField({ request, hasBody }: Call, fields: RegExp): Promise<boolean> {
+async function hasField({ request, hasBody, isUtf8 }: Call, fields: RegExp): Promise<boolean> {
   const mayBeJson = /^$|[/+]json\s*(?:;|$)/i.test(request.headers.get('content-type') ?? '')
   const input = mayBeJson
-    ? await inputFrom({ request: request.clone() as Request, hasBody })
+    ? await inputFrom({ request: request.clone() as Request, hasBody, isUtf8 })
     : undefined
   return input instanceof Object && Object.keys(input).some(name => fields.test(name))
 }
@@ -301,7 +303,7 @@ function invokeUrlOf(env: FormDeps['env']): string {
 function inputCaller(
   handler: Method,
   { env }: FormDeps,
-  read: (call: Call) => Promise<unknown> = inputFrom,
+  read: (call: Call) => unknown = inputFrom,
 ): Handle {
   return async call => {
     const ctx = new Context(call, env)
@@ -334,7 +336,7 @@ function workerForm(handlers: WorkerHandlers, deps: FormDeps, view: UrlView): Fo
   const web = webForm(fetch, deps, view !== 'whole', view === 'mounted')
   if (!hasEvents) return web
   const callEvent = eventsCaller(handlers, deps.env, executionContext)
-  const handle: Handle = call => callEvent(call)?.then(encodeResponse) ?? web.handle(call)
+  const handle: Handle = call => callEvent(call) ?? web.handle(call)
   return { ...web, handle }
 }
 
@@ -357,11 +359,11 @@ function requireResponse(value: unknown): Response {
 function appForm(fetch: Method, { env, manifest }: FormDeps): Form {
   const call = withCloudflareHeaders(fetch, manifest)
   const settings = { ...env }
-  const handle = (request: Request): HandlerResult => {
+  const handle = (request: Request): unknown => {
     const value = call(withOriginalUrl(request), settings, executionContext)
-    return responseIn(value) ?? Promise.resolve(value).then(requireResponse)
+    return responseIn(value) ?? Promise.resolve(value)
   }
-  return { handle, kind: 'plain' }
+  return { handle, encode: requireResponse, kind: 'plain' }
 }
 
 /** A plain `fetch`, which sees the whole URL unless its trigger is a path prefix. */
@@ -375,9 +377,7 @@ function webForm(
   const invokeUrl = invokeUrlOf(env)
   const settings = { ...env }
   const encode = (value: unknown) => encodeResponse(requireResponse(value))
-  const handle: Handle = given => {
-    const value = call(given.callerRequest(invokeUrl, isMounted), settings, executionContext)
-    return value instanceof Promise ? value.then(encode) : encode(value)
-  }
-  return { handle, kind: hasOwnRoutes ? 'app' : 'function' }
+  const handle: Handle = given =>
+    call(given.callerRequest(invokeUrl, isMounted), settings, executionContext)
+  return { handle, encode, kind: hasOwnRoutes ? 'app' : 'function' }
 }

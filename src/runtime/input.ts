@@ -3,15 +3,20 @@
 import { strictTextOf } from '../base/text.ts'
 import type { Call } from './call.ts'
 
+type Source = Pick<Call, 'request' | 'hasBody' | 'isUtf8'>
+
 /** JSON as a value, text as a string, all else as bytes; no type means "JSON if it is". */
-export async function inputFrom({
-  request,
-  hasBody,
-}: Pick<Call, 'request' | 'hasBody'>): Promise<unknown> {
+export async function inputFrom({ request, hasBody, isUtf8 }: Source): Promise<unknown> {
   const type = (request.headers.get('content-type') ?? '').toLowerCase()
   const isJson = type === '' || type.startsWith('application/json') || type.includes('+json')
-  const bytes = hasBody ? new Uint8Array(await request.arrayBuffer()) : new Uint8Array()
-  const content = isJson || isText(type) ? textOrBytesOf(bytes, type) : bytes
+  const isTextual = isJson || isText(type)
+  let content: string | Uint8Array
+  if (!hasBody) content = isTextual ? '' : new Uint8Array()
+  else if (isTextual && isUtf8 && !otherCharset.test(type)) content = await request.text()
+  else {
+    const bytes = new Uint8Array(await request.arrayBuffer())
+    content = isTextual ? textOrBytesOf(bytes, type) : bytes
+  }
   if (!isJson || typeof content !== 'string') return content
   if (content === '') return undefined
   try {
@@ -22,6 +27,8 @@ export async function inputFrom({
     throw cause
   }
 }
+
+const otherCharset = /charset=(?!utf-8$)/
 
 function isText(type: string): boolean {
   return type.startsWith('text/') || type.startsWith('application/x-www-form-urlencoded')

@@ -3,6 +3,7 @@
 import { closeSync } from 'node:fs'
 import type { Server } from 'node:http'
 import { dirname } from 'node:path'
+import { metadataHeader } from '../http/runtime-protocol.ts'
 import { hasShortBody } from './call.ts'
 import { Calls } from './calls.ts'
 import type { Engine, Exports } from './engine.ts'
@@ -19,9 +20,10 @@ const calls = new Calls()
 const { setImmediate } = globalThis
 
 function serveCall(request: Request, server: Bun.Server<FunctionSocket>) {
-  // Bun passes a request on before it has read the body that came with the head. One turn later,
-  // a copy of the request takes that body as bytes, which costs far less than a stream.
-  if (!hasShortBody(request.headers)) return admitAndRun(request, server)
+  // Bun passes a request on before it has read the body that came with the head. A request with
+  // metadata is copied, and one turn later the copy takes that body as bytes, and not as a stream.
+  const { headers } = request
+  if (!headers.has(metadataHeader) || !hasShortBody(headers)) return admitAndRun(request, server)
   return new Promise(setImmediate).then(() => admitAndRun(request, server))
 }
 

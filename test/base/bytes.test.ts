@@ -5,7 +5,6 @@ import { decodeText } from '../../src/base/text.ts'
 import { keyJson } from '../../src/cli/flags/options.ts'
 import { parseBatch } from '../../src/gateway/queued/batch.ts'
 import type { Fn } from '../../src/model/objects.ts'
-import { Call } from '../../src/runtime/call.ts'
 import { inputFrom } from '../../src/runtime/input.ts'
 
 const json = '{\n"name":"Zoë"}'
@@ -33,7 +32,9 @@ test('a file in Latin-1 is refused with its line', () => {
 test.each(['application/json', 'text/csv', 'text/plain; charset=utf-8', 'text/plain; charset=x'])(
   'a function gets the bytes of %s that is not text',
   async type => {
-    expect(await inputFrom(new Call(post(latin1, type)))).toEqual(new Uint8Array(latin1))
+    expect(await inputFrom({ request: post(latin1, type), hasBody: true, isUtf8: false })).toEqual(
+      new Uint8Array(latin1),
+    )
   },
 )
 

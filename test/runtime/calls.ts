@@ -1,7 +1,7 @@
 /** Calls a module's form in this process, with the headers that fnd sends to the worker. */
 import { assert } from '../../src/base/errors.ts'
 import { IdSource } from '../../src/base/ids.ts'
-import { runtimeHead } from '../../src/http/client/runtime.ts'
+import { runtimeHead } from '../../src/http/client/runtime-head.ts'
 import { pairsOf } from '../../src/http/server/response.ts'
 import { Call } from '../../src/runtime/call.ts'
 import { type FormDeps, formOf } from '../../src/runtime/forms.ts'
@@ -58,14 +58,15 @@ export async function callerOf(module: Record<string, unknown>, options?: Option
     const lines = Object.entries({ host: 'localhost', 'fn-call-id': callId, ...fields })
       .map(([name, value]) => `${name}: ${value}\r\n`)
       .join('')
-    const head = runtimeHead(`POST /call HTTP/1.1\r\n${lines}`)
+    const head = runtimeHead(`POST /call HTTP/1.1\r\n${lines}`, { body }).text
     const headers = pairsOf(
       `${head.slice(head.indexOf('\n') + 1)}content-length: ${body.length}\r\n`,
     )
     const request = new Request('http://localhost/call', { method: 'POST', headers, body })
-    const response = await (form.kind === 'plain'
+    const result = await (form.kind === 'plain'
       ? form.handle(request)
       : form.handle(new Call(request)))
+    const response = form.encode?.(result) ?? (result as Response)
     const status = Number(response.headers.get('fn-http-status') ?? 200)
     return { status, headers: response.headers, text: await response.text() }
   }

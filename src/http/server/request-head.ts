@@ -4,6 +4,7 @@
  */
 import { knownMethods } from '../../model/routing/methods.ts'
 import { connectionOptions } from '../headers.ts'
+import { isOrdinaryTarget } from '../request-target.ts'
 import { withoutBlanks } from '../wire.ts'
 
 export type Scheme = 'http' | 'https'
@@ -185,11 +186,8 @@ function originFormOf(method: string, target: string, headers: RequestHeaders): 
   return `/${rest}`
 }
 
-/** Characters that a URL escapes or rewrites, and segments that may be `.` or `..`. */
-const unusualTarget = /[^\w!$%&()*+,./:;=?@[\]~-]|\/\.|\/%2[eE]/
-
 function urlOf(origin: string, target: string): string | undefined {
-  if (!unusualTarget.test(target)) return origin + target
+  if (isOrdinaryTarget(target)) return origin + target
   const escaped = (byte: string) => `%${byte.charCodeAt(0).toString(16).toUpperCase()}`
   const ascii = target.replace(/[\x80-\xff]/g, escaped)
   // A URL would escape quotes in the query, and so break a signature over it (RFC 9110 §7.7).

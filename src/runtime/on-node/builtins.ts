@@ -17,8 +17,6 @@ export const builtins: Builtins = {
   stripAnsi: stripVTControlCharacters,
   sourceOf,
   newRequest,
-  copyRequest: (url, method, { headers, body, signal }) =>
-    newRequest(url, { method, headers, body, signal }),
   // The responses of `fetch` and of `Response.redirect` have frozen headers.
   isEditable: ({ url, status }) => !url && (status < 300 || status >= 400),
 }
@@ -45,7 +43,7 @@ function mediaTypeOf(fileName: string): string {
 /** Node's `Request` refuses these methods, and a body with GET or HEAD. */
 const refusedMethods = /^(?:CONNECT|TRACE|TRACK)$/i
 
-function newRequest(url: string, init: RequestInit): Request {
+function newRequest(url: string, init: RequestInit | Request): Request {
   const { method = 'GET', headers, body = null, signal } = init
   const isRefused = refusedMethods.test(method) || (body !== null && /^(?:GET|HEAD)$/.test(method))
   const options = { method: isRefused ? 'POST' : method, headers, body, signal, duplex: 'half' }

@@ -1,20 +1,16 @@
-/**
- * Calls AWS Lambda handlers. A request reaches them as from an HTTP API or a function URL: events
- * have payload version 2.0, plus those fields of version 1.0 whose names do not conflict.
- */
+/** Calls AWS Lambda handlers, and turns their results into responses. */
 
 import type { PassThrough } from 'node:stream'
 import { builtins } from '#builtins'
-import { strictTextOf } from '../../base/text.ts'
-import { queryOf } from '../../http/url.ts'
 import type { Call } from '../call.ts'
-import { peerOf } from '../caller.ts'
 import { encodeResponse, encodeValue } from '../encode.ts'
 import { isRequestListener } from '../node.ts'
 import { documentIn, finalFailureResponse, queuedCallOf, retryResponse } from '../queued.ts'
+import { httpEventOf, routesOf } from './lambda-http.ts'
 import { arnOf, directEventOf, reportsFailure, sqsEventOf, takesSqs } from './lambda-sources.ts'
 
 type Env = Readonly<Record<string, string>>
+type Context = Record<string, unknown>
 type Callback = (error: unknown, value?: unknown) => void
 
 export interface LambdaHandler {
@@ -63,7 +59,7 @@ export function takesEvent(call: unknown): call is LambdaHandler {
 }
 
 export function lambdaCaller(handler: LambdaHandler, env: Env): (call: Call) => Promise<Response> {
-  const routes = routesOf(handler)
+  const routes = routesOf(builtins.sourceOf(handler))
   const isConsumer = takesSqs(builtins.sourceOf(handler), env)
   return async call => {
     const queued = queuedCallOf(call)
@@ -72,8 +68,10 @@ export function lambdaCaller(handler: LambdaHandler, env: Env): (call: Call) => 
     const isHttp = !isMessage && (queued?.isHttp ?? call.isTrigger)
     let event: unknown
     if (isMessage) event = await sqsEventOf(call, queued, env)
-    else if (isHttp) event = await eventOf(call.callerRequest(rootUrl, true), routes)
-    else event = await directEventOf(call, queued)
+    else if (isHttp) {
+      const bytes = call.hasBody ? Buffer.from(await call.request.arrayBuffer()) : noBytes
+      event = httpEventOf(call.callerHead(rootUrl), bytes, routes)
+    } else event = await directEventOf(call, queued)
     if (event === undefined) return encodeResponse(finalFailureResponse(notText))
     const context = contextOf(call, env)
     if (handler[streams] === true)
@@ -88,6 +86,7 @@ export function lambdaCaller(handler: LambdaHandler, env: Env): (call: Call) => 
   }
 }
 
+const noBytes = Buffer.alloc(0)
 const rootUrl = 'http://localhost/'
 const notText = 'The body of an SQS message must be text. Encode binary data as Base64.'
 
@@ -98,18 +97,16 @@ function asJson(value: unknown): unknown {
 }
 
 /** The handler's result, from its promise or from the callback of older handlers. */
-function invoke(handler: LambdaHandler, event: unknown, context: object): Promise<unknown> {
+function invoke(handler: LambdaHandler, event: unknown, context: Context): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const callback: Callback = (error, value) => {
       if (error === null || error === undefined) resolve(value)
       else reject(error)
     }
-    const finish = {
-      done: callback,
-      succeed: (value: unknown) => callback(null, value),
-      fail: (error: unknown) => callback(error ?? new Error('failed')),
-    }
-    const value = handler(event, Object.assign(context, finish), callback)
+    context.done = callback
+    context.succeed = (value: unknown) => callback(null, value)
+    context.fail = (error: unknown) => callback(error ?? new Error('failed'))
+    const value = handler(event, context, callback)
     if (value instanceof Promise) value.then(resolve, reject)
     // An arrow function returns the timer or request from which it is going to call back.
     else if (value === undefined ? !mayCallBack(handler) : !(handler.length > 2 && isHandle(value)))
@@ -129,110 +126,10 @@ function isHandle(value: unknown): boolean {
   return value instanceof Object && !('then' in value) && value.constructor !== Object
 }
 
-const textTypes =
-  /^(?:text\/|application\/(?:[\w.-]+\+)?(?:json|javascript|xml|x-www-form-urlencoded))/
-
-type Routes = readonly { readonly key: string; readonly pattern: RegExp }[]
-
-/** The gateway's routes, as far as the handler names them: `case 'GET /items/{id}'`. */
-function routesOf(handler: LambdaHandler): Routes {
-  const keys =
-    builtins
-      .sourceOf(handler)
-      .match(/(?<=["'`])[A-Z]+ \/(?:[\w./-]|\{[a-z_A-Z]\w*\+?\})*(?=["'`])/g) ?? []
-  // Fixed segments sort before parameters, those before greedy ones, and methods before ANY.
-  const rank = (key: string) =>
-    key
-      .replace(/\{\w+\+/, '~')
-      .replace(/^ANY/, '~')
-      .split(' ')
-      .reverse()
-      .join(' ')
-  const ranked = keys.toSorted((a, b) => (rank(a) < rank(b) ? -1 : 1))
-  return ranked.map(key => {
-    const source = key
-      .replaceAll('.', '\\.')
-      .replace(/^ANY/, '\\w+')
-      .replace(/\{(\w+)(\+?)\}/g, (_, name, greedy) => `(?<${name}>${greedy ? '.' : '[^/]'}+)`)
-    return { key, pattern: new RegExp(`^${source}$`) }
-  })
-}
-
-/** `given` has the parameters of the trigger's path, as a query string. */
-function routeOf(routes: Routes, target: string, given = '') {
-  const route = routes.find(({ pattern }) => pattern.test(target))
-  const own = Object.entries(route?.pattern.exec(target)?.groups ?? {})
-  const pairs = own.map(([name, value]) => `${name}=${value.replace(/[+&]/g, encodeURIComponent)}`)
-  const parameters = new URLSearchParams([given, ...pairs].join('&'))
-  return {
-    routeKey: route?.key ?? '$default',
-    ...(parameters.size === 0 ? {} : { pathParameters: Object.fromEntries(parameters) }),
-  }
-}
-
-async function eventOf(request: Request, routes: Routes): Promise<object> {
-  const url = new URL(request.url)
-  const headers = Object.fromEntries(request.headers)
-  headers['x-forwarded-proto'] ??= url.protocol.slice(0, -1)
-  headers['x-forwarded-port'] ??= url.port || (url.protocol === 'https:' ? '443' : '80')
-  const { cookie } = headers
-  const pairs = [...new Set(url.searchParams.keys())].map(
-    name => [name, url.searchParams.getAll(name)] as const,
-  )
-  const query = Object.fromEntries(pairs.map(([name, values]) => [name, values.join()]))
-  const bytes = Buffer.from(await request.arrayBuffer())
-  const type = headers['content-type']?.toLowerCase() ?? 'text/plain'
-  const isPlain = (headers['content-encoding'] ?? 'identity') === 'identity'
-  const text = isPlain && textTypes.test(type) ? strictTextOf(bytes, type) : undefined
-  const { method } = request
-  const path = url.pathname
-  const now = new Date()
-  const route = routeOf(routes, `${method} ${path}`, headers['fnd-params'])
-  const sourceIp = peerOf(headers['x-forwarded-for']) ?? '127.0.0.1'
-  return {
-    version: '2.0',
-    ...route,
-    rawPath: path,
-    rawQueryString: queryOf(request.url).slice(1),
-    ...(cookie === undefined ? {} : { cookies: cookie.split('; ') }),
-    headers,
-    ...(url.search === '' ? {} : { queryStringParameters: query }),
-    requestContext: {
-      accountId: 'anonymous',
-      apiId: 'fnd',
-      domainName: url.hostname,
-      domainPrefix: url.hostname.replace(/\..*/, ''),
-      http: {
-        method,
-        path,
-        protocol: 'HTTP/1.1',
-        sourceIp,
-        userAgent: headers['user-agent'] ?? '',
-      },
-      requestId: headers['fn-call-id'] ?? '',
-      httpMethod: method,
-      path,
-      identity: { sourceIp },
-      routeKey: route.routeKey,
-      stage: '$default',
-      time: now.toUTCString().replace(/^\w+, (\d+) (\w+) (\d+) (\S+) GMT$/, '$1/$2/$3:$4 +0000'),
-      timeEpoch: now.getTime(),
-    },
-    ...(bytes.length === 0 ? {} : { body: text ?? bytes.toString('base64') }),
-    isBase64Encoded: bytes.length > 0 && text === undefined,
-    // Fields of version 1.0, used by REST APIs and Netlify.
-    httpMethod: method,
-    path,
-    resource: '/{proxy+}',
-    multiValueQueryStringParameters: url.search === '' ? null : Object.fromEntries(pairs),
-  }
-}
-
-function contextOf({ request: { headers }, traceContext }: Call, env: Env): object {
+function contextOf({ request: { headers }, traceContext }: Call, env: Env): Context {
   const deadlineMs = Date.parse(headers.get('fn-deadline') ?? '')
   const name = env.FN_FN_NAME ?? ''
-  return {
-    ...(traceContext && { traceContext }),
+  const context = {
     functionName: name,
     functionVersion: '$LATEST',
     invokedFunctionArn: arnOf('lambda', `function:${name}`),
@@ -243,23 +140,28 @@ function contextOf({ request: { headers }, traceContext }: Call, env: Env): obje
     callbackWaitsForEmptyEventLoop: false,
     getRemainingTimeInMillis: () => Math.max(0, deadlineMs - Date.now()),
   }
+  return traceContext === undefined ? context : { traceContext, ...context }
 }
 
 /** On AWS the result travels as JSON, which has no `undefined`. */
 function valuesOf(given: unknown): string[] {
-  return [given].flat().flatMap(value => (value === undefined || value === null ? [] : `${value}`))
+  if (given === undefined || given === null) return []
+  if (!Array.isArray(given)) return [`${given}`]
+  return given.flatMap(value => (value === undefined || value === null ? [] : `${value}`))
 }
 
 function valuesByName(given: LambdaResponse['headers']): Map<string, string[]> {
-  const entries = Object.entries(given ?? {}).map(
-    ([name, value]) => [name.toLowerCase(), valuesOf(value)] as const,
-  )
-  return new Map(entries.filter(([, values]) => values.length > 0))
+  const all = new Map<string, string[]>()
+  for (const name of Object.keys(given ?? {})) {
+    const values = valuesOf(given?.[name])
+    if (values.length > 0) all.set(name.toLowerCase(), values)
+  }
+  return all
 }
 
 function headersOf({ headers, multiValueHeaders, cookies }: LambdaResponse): Headers {
   const merged = valuesByName(headers)
-  for (const [name, values] of valuesByName(multiValueHeaders)) {
+  for (const [name, values] of multiValueHeaders ? valuesByName(multiValueHeaders) : []) {
     // Adapters repeat a header in both fields, whole or joined.
     const repeats = [...values, values.join(), values.join(', ')]
     merged.set(name, [...(merged.get(name) ?? []).filter(one => !repeats.includes(one)), ...values])
@@ -267,7 +169,7 @@ function headersOf({ headers, multiValueHeaders, cookies }: LambdaResponse): Hea
   const all = new Headers()
   for (const [name, values] of merged) for (const value of values) all.append(name, value)
   for (const cookie of valuesOf(cookies)) all.append('set-cookie', cookie)
-  if (!all.has('content-type')) all.set('content-type', 'text/plain;charset=UTF-8')
+  if (!merged.has('content-type')) all.set('content-type', 'text/plain;charset=UTF-8')
   return all
 }
 
