@@ -148,6 +148,17 @@ test('Lambda handlers work with promises, callbacks and streaming', async () => 
   })
 })
 
+test('a streaming Lambda handler that fails before its first byte keeps its instance', async () => {
+  const instance = await startFunction(`let calls = 0
+    export const handler = awslambda.streamifyResponse(async (event, stream) => {
+      if (++calls === 1) throw new Error('early')
+      stream.end(String(calls))
+    })`)
+  expect((await callTrigger(instance)).text).toContain('early')
+  await Bun.sleep(50)
+  expect((await callTrigger(instance)).text).toBe('2')
+})
+
 test('a Google Cloud function is served', async () => {
   const google = `exports.hello = (req, res) => { res.send('hello ' + req.query.a) }`
   expect((await callTrigger(await startFunction(google))).text).toBe('hello 1')

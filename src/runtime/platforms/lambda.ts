@@ -192,6 +192,8 @@ async function invokeStreaming(
 ): Promise<Response> {
   const { PassThrough, Readable } = require('node:stream') as typeof import('node:stream')
   const stream: Stream = new PassThrough()
+  // Before the response has begun nothing else listens, and an error would end the process.
+  stream.on('error', () => undefined)
   let type = 'application/octet-stream'
   stream.setContentType = text => {
     type = text
