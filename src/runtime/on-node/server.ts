@@ -88,11 +88,15 @@ type Reader = ReadableStreamDefaultReader<Uint8Array | string>
 
 async function send({ status, headers, body }: Response, outgoing: ServerResponse): Promise<void> {
   // Node frames the body itself, and a forwarded response describes another connection.
-  const fields = [...headers].filter(([name]) => name !== 'transfer-encoding').flat()
+  const passed = [...headers].filter(([name]) => !/^(?:transfer-encoding|trailer)$/.test(name))
   const sendWhole = (content: Uint8Array | string = '') => {
-    const hasLength = headers.has('content-length') || status === 204 || status === 304
-    if (!hasLength) fields.push('content-length', String(Buffer.byteLength(content)))
-    outgoing.writeHead(status, fields).end(content)
+    const isOmitted = outgoing.req.method === 'HEAD' && headers.has('content-length')
+    // With a wrong length of the handler's, fnd would wait for bytes that never come.
+    const fields =
+      isOmitted || status === 204 || status === 304
+        ? passed
+        : [...passed.filter(isNotLength), ['content-length', String(Buffer.byteLength(content))]]
+    outgoing.writeHead(status, fields.flat()).end(content)
   }
   if (body === null) return sendWhole()
   const reader = body.getReader() as Reader
@@ -107,13 +111,17 @@ async function send({ status, headers, body }: Response, outgoing: ServerRespons
     reading = reader.read()
     if (first.done || (await Promise.race([reading, nextTurn]))?.done) return sendWhole(first.value)
   }
-  outgoing.writeHead(status, fields).flushHeaders()
+  outgoing.writeHead(status, passed.flat()).flushHeaders()
   if (outgoing.req.method === 'HEAD') return void outgoing.end()
   if (first?.value !== undefined) outgoing.write(first.value)
   for (let next = await reading; !next.done; next = await reader.read()) {
     if (!outgoing.write(next.value)) await drained(outgoing)
   }
   outgoing.end()
+}
+
+function isNotLength([name]: readonly string[]): boolean {
+  return name !== 'content-length'
 }
 
 function drained(outgoing: ServerResponse): Promise<void> {

@@ -76,7 +76,8 @@ async function runToEnd(start: (waitUntil: (work: unknown) => void) => unknown):
     }
     pending.push(Promise.resolve(work).catch(onError))
   }
-  waitUntil(Promise.try(start, waitUntil))
+  // Node 20 has no `Promise.try`.
+  waitUntil(new Promise(resolve => resolve(start(waitUntil))))
   // The array grows while work adds more work.
   for (const work of pending) await work
   if (errors.length > 0) throw errors[0]

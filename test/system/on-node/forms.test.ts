@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { deployFiles } from '../../e2e/project.ts'
+import { until } from '../../until.ts'
 import { type Form, forms } from './forms.ts'
 import { nodeSpecs, startWithNode } from './servers.ts'
 
@@ -46,5 +47,22 @@ describe.each([undefined, ...nodeSpecs])('%p', spec => {
     const command = await Bun.file(`/proc/${instance?.pid}/cmdline`).text()
     expect(command.includes('fnd-runtime.mjs')).toBe(spec !== undefined)
     await fnd.api('DELETE', `/v2/fns/${fn.id}`)
+  })
+
+  test("a Worker's queue handler gets a queued call", async () => {
+    const source = `const seen = []
+      export default {
+        fetch: () => Response.json(seen),
+        queue(batch) { seen.push(batch.messages[0].body) },
+      }`
+    const runtime = spec ? 'node' : 'embedded'
+    const flags = ['--name', 'consumer', '--memory', '256', '--runtime', runtime]
+    const url = await deployFiles(fnd, { 'worker.mjs': source }, 'worker.mjs', ...flags)
+    const [fn] = (
+      await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId('default')}&name=consumer`)
+    ).items
+    const init = { method: 'POST', headers: { 'fn-invoke-type': 'detached' }, body: '[7]' }
+    expect((await fetch(`${fnd.url}/invoke/${fn.id}`, init)).status).toBe(202)
+    await until(async () => (await (await fetch(url)).text()) === '[[7]]', 'the handler has run')
   })
 })

@@ -58,6 +58,14 @@ const handlers: Record<string, Form> = {
     text: '',
     headers: { location: 'https://shop.test/in', 'x-own': 'yes' },
   },
+  'an app whose response claims a length and trailers that it does not have': {
+    files: {
+      'main.mjs': `const headers = { 'content-length': '99', trailer: 'x-sum' }
+        export default { port: 3000, fetch: () => new Response('short', { headers }) }`,
+    },
+    text: 'short',
+    headers: { 'content-length': '5' },
+  },
   'a function that throws': {
     files: { 'main.mjs': `export default () => { throw new RangeError('too far') }` },
     status: 502,
