@@ -81,6 +81,14 @@ test("a header of fnd that an old node has let through does not replace fnd's ow
   )
 })
 
+test('only the exact intent makes a call by id a request', () => {
+  const isTrigger = (intent: string) =>
+    received(
+      runtimeHead(`${start}fn-intent: ${intent}\r\nfn-http-request-url: http://h/\r\n`, noBody),
+    ).isTrigger
+  expect(['httprequest', 'HTTPRequest', 'other'].map(isTrigger)).toEqual([true, false, false])
+})
+
 test('an ordinary request needs no metadata', () => {
   const trigger = { method: 'GET', url: 'http://h/t/a/f?q=1', prefix: undefined, parameters: '' }
   expect(triggerHead(own, { ...trigger, fields: ['host', 'h', 'a', 'b'] }, noBody).text).toBe(

@@ -11,18 +11,21 @@ import { O_PATH } from '../../linux/constants.ts'
 
 const socketName = 'lsnr.sock'
 
-/** The kind of listener: a plain HTTP server, fnd's runtime, or other http-stream code. */
+/** The kind of listener: a plain HTTP server, fnd's runtime, or code that speaks http-stream. */
 interface Listener {
   readonly protocol: 'server' | 'runtime' | 'fdk'
   /** The code is an HTTP server with routes of its own, and not a function's handler. */
   readonly servesHttp: boolean
 }
 
-/** Listeners by the name of the socket that the link leads to. */
+/**
+ * Listeners by the name of the socket that the link leads to. Code that speaks http-stream may
+ * choose its name, so those of the runtime are unusual.
+ */
 const listeners: ReadonlyMap<string, Listener> = new Map([
   ['http.sock', { protocol: 'server', servesHttp: true }],
-  ['app.sock', { protocol: 'runtime', servesHttp: true }],
-  ['fnd.sock', { protocol: 'runtime', servesHttp: false }],
+  ['.fnd-app.sock', { protocol: 'runtime', servesHttp: true }],
+  ['.fnd-fn.sock', { protocol: 'runtime', servesHttp: false }],
 ])
 
 export type ListenerStatus =

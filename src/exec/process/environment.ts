@@ -34,8 +34,8 @@ export const runtimeEnv = {
 export const runtimeHeadBytes = 16 * 1024
 
 /**
- * Lifts `runtimeHeadBytes` above fnd's own limit, because fnd prefixes each header, adds its own,
- * and may repeat the URL.
+ * Lifts `runtimeHeadBytes` above fnd's own limit, because fnd adds headers, and may repeat the
+ * URL or escape values in JSON. For an FDK, it also prefixes each header.
  */
 export function headSizeFlag(requestHeadBytesMax: number): string {
   return `--max-http-header-size=${2 * requestHeadBytesMax + runtimeHeadBytes}`

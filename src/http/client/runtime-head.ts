@@ -16,7 +16,9 @@ const handshakeStart = `GET /call HTTP/1.1\r\nhost: localhost\r\n${upgradeLines}
 const treatments: ReadonlyMap<string, 'host' | 'length' | 'escape' | 'drop'> = new Map([
   ['host', 'host'],
   ['content-length', 'length'],
-  ...[...hopByHopNames, 'expect', 'range', metadataHeader].map(name => [name, 'escape'] as const),
+  ...[...hopByHopNames, 'expect', 'range', 'sec-websocket-protocol', metadataHeader].map(
+    name => [name, 'escape'] as const,
+  ),
   ...['fn-call-id', 'fn-deadline', 'fnd-params', 'fnd-ticket'].map(name => [name, 'drop'] as const),
 ])
 
@@ -113,7 +115,7 @@ function metadataLine(metadata: CallMetadata): string {
   return `${metadataHeader}: ${JSON.stringify(metadata)}\r\n`
 }
 
-const intentLine = /\nfn-intent: httprequest\r/i
+const intentLine = /\nfn-intent: (.*)/i
 const urlLine = /\nfn-http-request-url:/i
 const metadataLines = new RegExp(`\r\n${metadataHeader}:(.*)`, 'gi')
 
@@ -122,7 +124,7 @@ const metadataLines = new RegExp(`\r\n${metadataHeader}:(.*)`, 'gi')
  * call is a request to a trigger if its lines say so.
  */
 export function runtimeHead(inContract: string, outgoing: OutgoingBody): RuntimeHead {
-  if (intentLine.test(inContract) && urlLine.test(inContract)) {
+  if (intentLine.exec(inContract)?.[1] === 'httprequest' && urlLine.test(inContract)) {
     const { own, request } = decodeLines(inContract.slice(callStart.length))
     return headOf(own, request, outgoing)
   }

@@ -303,6 +303,18 @@ test("a program runs with the unmodified @fnproject/fdk, bundled by 'fnd deploy'
   expect((await call(instance, {}, { body: '{}' })).status).toBe(200)
 })
 
+test.each(['app.sock', 'fnd.sock'])('code that listens on %s gets the contract', async name => {
+  const server = `const link = process.env.FN_LISTENER.slice('unix:'.length)
+    Bun.serve({ unix: link.replace(/[^/]+$/, '${name}'), fetch: ({ url, headers }) =>
+      new Response(new URL(url).pathname + ' ' + headers.get('fn-http-h-a')) })
+    require('node:fs').symlinkSync('${name}', link)`
+  const files = { 'bin/run': `#!/bin/sh\n${runBun} ./server.js\n`, 'server.js': server }
+  const image = testDir.bundle(name, 'bin/run', files, 'program')
+  const instance = await driver.start(specOf(image), name, noSignal)
+  const response = await call(instance, trigger('GET', 'http://h/x', { Host: 'h', A: 'b' }))
+  expect(await response.text()).toBe('/call b')
+})
+
 test('an environment larger than a pipe buffer arrives intact', async () => {
   const big = 'x'.repeat(100_000)
   const env = Object.fromEntries(Array.from({ length: 5 }, (_, i) => [`BIG_${i}`, big]))
