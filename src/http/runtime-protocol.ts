@@ -28,7 +28,7 @@ export interface CallMetadata {
    * would replace the invalid ones.
    */
   readonly mayBeBinary?: true | undefined
-  /** The headers of an invocation that describes a request in Fn's terms, apart from those terms. */
+  /** The further headers of a call by id that describes a request with `Fn-Http-…` headers. */
   readonly outer?: readonly string[] | undefined
 }
 

@@ -2,6 +2,7 @@ import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { LastHead } from '../../src/http/client/last-head.ts'
 import { type ParsedResponseHead, parseHead } from '../../src/http/wire.ts'
+import { seeded } from '../seed.ts'
 
 const textOf = (status: number, ...lines: string[]) =>
   `HTTP/1.1 ${status} X\r\n${lines.map(line => `${line}\r\n`).join('')}\r\n`
@@ -60,6 +61,6 @@ test('a recognised head is what the parser would have made of it', () => {
     )
   }
   const missing = fc.constantFrom(0, 0, 0, 1, 4, 5)
-  fc.assert(fc.property(head, changes, missing, check), { numRuns: 5000 })
+  fc.assert(fc.property(head, changes, missing, check), seeded(5000))
   expect(tolerated).toBeGreaterThan(10)
 })

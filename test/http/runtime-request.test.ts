@@ -7,6 +7,7 @@ import { pairsOf } from '../../src/http/server/response.ts'
 import { contractLines } from '../../src/http/trigger-request.ts'
 import { Call } from '../../src/runtime/call.ts'
 import { inputFrom } from '../../src/runtime/input.ts'
+import { seeded } from '../seed.ts'
 
 const own = 'fn-call-id: 1\r\nfn-deadline: d\r\n'
 const start = `POST /call HTTP/1.1\r\nhost: localhost\r\n${own}`
@@ -59,7 +60,7 @@ test("a handler gets the caller's headers, whichever way the call has come", () 
       expect(objectOf(call.contractHeaders)).toEqual(objectOf(fieldsOf(inContract + framing)))
     }
   })
-  fc.assert(property, { numRuns: 1000 })
+  fc.assert(property, seeded(1000))
   expect(asSentCount).toBeGreaterThan(10)
 })
 

@@ -14,7 +14,7 @@ export interface FdkInfo {
   readonly runtime: string
 }
 
-/** A handler's response headers in the contract, in which the rest of fnd handles every response. */
+/** A handler's response headers in the contract, which is all that the rest of fnd handles. */
 function handlerHeadersInContract(headers: readonly string[], fdk: FdkInfo): string[] {
   const all: string[] = []
   let status = '200'

@@ -49,20 +49,31 @@ async function awaitReports(outcomes: readonly Outcome[]): Promise<void> {
   await until(() => outcomes.every(hasReport), 'both handlers report', 10_000).catch(() => {})
 }
 
-/** Returns what is wrong with the call, and adds the kinds of its reports to `kinds`. */
-async function compare({ name }: Sample, call: Call, kinds: Set<string>): Promise<string[]> {
+/**
+ * Returns what is wrong with the call, and adds the kinds of its reports to `kinds`. In 0.8.0 too,
+ * a few results depend on whether a body overtakes a head, so a difference has to show three times.
+ */
+async function compare(
+  sample: Sample,
+  call: Call,
+  kinds: Set<string>,
+  tries = 3,
+): Promise<string[]> {
+  const { name } = sample
   const sentMs = Date.now()
   const [old, current] = await Promise.all([sides[0].run(name, call), sides[1].run(name, call)])
   if (call.isImmediate) await awaitReports([old, current])
   for (const seen of [...old.seen, ...current.seen]) kinds.add(`${seen.kind} on ${seen.runtime}`)
-  return [
+  const violations = [
     ...violationsOf(call, old, sentMs).map(text => `reference: ${text}`),
     ...violationsOf(call, current, sentMs).map(text => `current: ${text}`),
-    ...differencesOf(
-      factsOf(call, old, sides[0].variablesOf(name)),
-      factsOf(call, current, sides[1].variablesOf(name)),
-    ),
   ]
+  const differences = differencesOf(
+    factsOf(call, old, sides[0].variablesOf(name)),
+    factsOf(call, current, sides[1].variablesOf(name)),
+  )
+  const mayBeRace = violations.length === 0 && differences.length > 0 && tries > 1
+  return mayBeRace ? compare(sample, call, kinds, tries - 1) : [...violations, ...differences]
 }
 
 function describeCall(call: Call): string {
@@ -87,7 +98,7 @@ test.each(deployed.map(sample => [sample.name, sample] as const))('%s', async (n
   for (let id = 0; id < countOf() && failures.length < failuresMax; id++) {
     if (id === keepsPrefixFrom) await Promise.all(sides.map(side => side.keepPrefix(name)))
     const call = callFrom(choices, sample, id)
-    if (isLeftOut(call, name, runtime)) continue
+    if (isLeftOut(call, name)) continue
     const problems = await compare(sample, call, kinds)
     if (call.order.result === 'reused') problems.push(...(await compare(sample, call, kinds)))
     if (problems.length === 0) continue
