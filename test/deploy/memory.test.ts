@@ -113,7 +113,12 @@ test('a new service that does not fit leaves a larger one running', async () => 
   await work.ok('deploy shop')
   const id = await visit(work, 'shop')
   expect(await work.fails('deploy blog')).toMatch(/is down: .*memory/)
-  await printed(work, 'status', 'which ended blog/blog')
+  // The new service is either refused at once, or started and then ended. That depends on how much
+  // the first is charged for at that moment.
+  const isExplained = async () =>
+    /blog\/blog is down.*memory|which ended blog\/blog/.test((await work.run('status')).stdout)
+  await until(isExplained, 'status says that the new service lacks memory')
+  expect((await work.run('status')).stdout).not.toMatch(/which ended.*shop\/shop/)
   expect(await visit(work, 'shop')).toBe(id)
 })
 
