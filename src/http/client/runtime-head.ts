@@ -44,7 +44,7 @@ export function triggerHead(
 
 function headOf(own: string, request: DescribedRequest, outgoing: OutgoingBody): RuntimeHead {
   const { url, method, prefix, outer, fields } = request
-  let { escaped } = request
+  let escaped = request.escaped?.slice()
   let lines = own
   let host: string | undefined
   let length: string | undefined
@@ -55,7 +55,7 @@ function headOf(own: string, request: DescribedRequest, outgoing: OutgoingBody):
     if (treatment === undefined) lines += `${name}: ${value}\r\n`
     else if (treatment === 'host' && host === undefined) host = value
     else if (treatment === 'length' && length === undefined) length = value
-    else if (treatment !== 'drop') escaped = [...(escaped ?? []), name, value]
+    else if (treatment !== 'drop') escaped = withField(escaped, name, value)
   }
   const mayBeBinary = binaryMarkOf(outgoing)
   const origin = host === undefined ? undefined : originOf(host)
@@ -73,6 +73,13 @@ function headOf(own: string, request: DescribedRequest, outgoing: OutgoingBody):
   const start = outgoing.frames === undefined ? callStart : handshakeStart
   const metadata = metadataLine({ url, method, prefix, escaped, mayBeBinary, outer })
   return { method: 'POST', text: start + lines + metadata }
+}
+
+/** Appends in place: a queued call may have many headers, and copies take quadratic time. */
+function withField(fields: string[] | undefined, name: string, value: string): string[] {
+  const all = fields ?? []
+  all.push(name, value)
+  return all
 }
 
 let last: { host: string; origin: string | undefined } = { host: '', origin: undefined }
@@ -160,7 +167,7 @@ function decodeLines(lines: string): { own: string; request: DescribedRequest } 
     else if (name === 'fnd-prefix') prefix = value
     else if (name === 'content-type' || treatments.get(name) === 'drop')
       own += lines.slice(at, next)
-    else if (name !== 'fn-intent') outer = [...(outer ?? []), name, value]
+    else if (name !== 'fn-intent') outer = withField(outer, name, value)
   }
   return { own, request: { url, method, prefix, escaped, outer, fields } }
 }
