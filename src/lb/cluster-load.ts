@@ -8,7 +8,13 @@
 import type { FnLoad } from '../exec/pool/fleet.ts'
 import { crowdedShare, hasSpareCores, saturatedShare } from './busy-cores.ts'
 import type { ExclusionReason, NodeCandidate } from './candidate.ts'
-import { emptyLoad, isQuick, type LoadReport, type NodeLoad } from './load-report.ts'
+import {
+  emptyLoad,
+  isQuick,
+  type LoadReport,
+  type NodeAbilities,
+  type NodeLoad,
+} from './load-report.ts'
 import { type CallRefusal, type Calls, type FnView, NodeView } from './node-view.ts'
 import {
   type Choice,
@@ -33,7 +39,7 @@ export interface FnFootprint {
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
   /** Present if it needs the host's Node or a Docker daemon: whether a node has what it needs. */
-  readonly fitsNode?: ((node: NodeLoad | undefined) => boolean) | undefined
+  readonly fitsNode?: ((node: NodeAbilities | undefined) => boolean) | undefined
 }
 
 export function needMbOf(fn: FnFootprint): number {
@@ -92,6 +98,7 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] }
 
 export class ClusterLoad {
   readonly #selfId: number
+  readonly #own: NodeAbilities
   readonly #nodes = new Map<number, NodeView>()
   readonly #orders = new Map<string, RendezvousOrder>()
   /** Incremented when nodes or their weights change, which invalidates cached orders. */
@@ -100,8 +107,10 @@ export class ClusterLoad {
   /** Reused for each decision, because there may be thousands a second. */
   #candidates: Mutable<NodeCandidate>[] = []
 
-  constructor(selfId: number) {
+  /** `own` is read at each decision, because a node without peers does not renew its report. */
+  constructor(selfId: number, own: NodeAbilities = {}) {
     this.#selfId = selfId
+    this.#own = own
     this.setNodes([{ id: selfId, takesCalls: true }])
   }
 
@@ -242,8 +251,8 @@ export class ClusterLoad {
       const [node, into] = [nodes[index], candidates[index]]
       if (node !== undefined && into !== undefined) this.#fillCandidate(node, fn, request, into)
     }
-    if (fn.fitsNode === undefined) return candidates
-    const fits = nodes.map(node => fn.fitsNode?.(node.load))
+    if (fn.fitsNode === undefined || nodes.length === 1) return candidates
+    const fits = nodes.map(({ id, load }) => fn.fitsNode?.(id === this.#selfId ? this.#own : load))
     // If no node fits, any one may get the call, and its error says what is missing.
     for (const [index, candidate] of fits.includes(true) ? candidates.entries() : []) {
       if (!fits[index]) candidate.exclusion = 'unfit'
@@ -263,7 +272,7 @@ export class ClusterLoad {
     const load = isLocal ? request.own : view?.lastReport
     into.node = node.id
     into.isLocal = isLocal
-    into.exclusion = outageOf(node, view, request, isLocal)
+    into.exclusion = outageOf(node, view, request, isLocal ? this.#own : undefined)
     const calls = isLocal ? ownCalls(request) : view?.calls(nowMs)
     const { free, running, waiting } = calls ?? emptyLoad
     // The first call that reaches a node starts an instance there.
@@ -337,10 +346,10 @@ function outageOf(
   node: NodeView,
   view: FnView | undefined,
   request: PlacementRequest,
-  isLocal: boolean,
+  own: NodeAbilities | undefined,
 ): ExclusionReason | undefined {
   if (request.tried.includes(node.id)) return 'asked'
-  if (isLocal) return node.takesCalls && !node.load?.isDraining ? undefined : 'draining'
+  if (own !== undefined) return node.takesCalls && !own.isDraining ? undefined : 'draining'
   const outage = node.outage(request.nowMs)
   if (outage !== undefined || view === undefined) return outage
   return request.nowMs < view.refusedUntilMs ? 'refused' : undefined

@@ -2,13 +2,13 @@
 import { FndError } from '../base/errors.ts'
 import type { PoolLoad } from '../exec/pool/inventory.ts'
 import type { ClusterLoad } from './cluster-load.ts'
-import type { LoadReport, NodeLoad } from './load-report.ts'
+import type { LoadReport, NodeAbilities, NodeLoad } from './load-report.ts'
 import { LoadReporter } from './load-reporter.ts'
 
 export interface LoadExchangeDeps {
   readonly selfId: number
   readonly loads: ClusterLoad
-  readonly own: () => PoolLoad & Pick<NodeLoad, 'busy' | 'isDraining' | 'nodeVersion' | 'daemon'>
+  readonly own: () => PoolLoad & NodeAbilities & Pick<NodeLoad, 'busy'>
   /** Peers that accept calls from this node. */
   readonly others: () => readonly number[]
   /** Resolves with what `receive` returned on that node. Rejects with `FndError`. */

@@ -28,6 +28,9 @@ export interface NodeLoad {
   readonly daemon?: string | undefined
 }
 
+/** What decides whether a node may run a function at all. */
+export type NodeAbilities = Pick<NodeLoad, 'isDraining' | 'nodeVersion' | 'daemon'>
+
 /** A node's full load, or the changes since its last report. */
 export interface LoadReport {
   readonly isWhole: boolean

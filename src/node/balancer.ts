@@ -23,6 +23,7 @@ import { ClusterLoad } from '../lb/cluster-load.ts'
 import { Draining } from '../lb/drain.ts'
 import { handOff, type PrewarmTarget } from '../lb/hand-off.ts'
 import { LoadExchange, loadExchangeRestMs, loadExchangeTickMs } from '../lb/load-exchange.ts'
+import type { NodeAbilities } from '../lb/load-report.ts'
 import { PlacedCall } from '../lb/placed-call.ts'
 import { prewarm } from '../lb/prewarm.ts'
 import { fitsImage } from '../model/images/stored-image.ts'
@@ -84,7 +85,18 @@ export function openBalancer(
   const { invocations, runner, cores, ids } = deps
   const { nodeId: selfId } = store.identity
   const nowMs = () => performance.now()
-  const loads = new ClusterLoad(selfId)
+  const abilities: NodeAbilities = {
+    get isDraining() {
+      return balancer.isDraining
+    },
+    get nodeVersion() {
+      return deps.hostNode?.version
+    },
+    get daemon() {
+      return deps.docker?.engine.architecture
+    },
+  }
+  const loads = new ClusterLoad(selfId, abilities)
   const prewarmOn = (to: number, hot: readonly PrewarmTarget[]) =>
     to === selfId ? prewarm(invocations, store, hot) : warmMethod.call(peers, to, hot)
   const pollTimer = new PacedTimer(systemClock, 'moving waiting calls', pollPace, () =>
@@ -114,9 +126,9 @@ export function openBalancer(
     own: () => ({
       ...runner.pool.load(),
       busy: cores.busy,
-      isDraining: balancer.isDraining,
-      nodeVersion: balancer.isAlone ? undefined : deps.hostNode?.version,
-      daemon: deps.docker?.engine.architecture,
+      isDraining: abilities.isDraining === true,
+      nodeVersion: balancer.isAlone ? undefined : abilities.nodeVersion,
+      daemon: abilities.daemon,
     }),
     others: () => [...peerCalls.ready],
     send: (to, report) => loadMethod.call(peers, to, report),

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'bun:test'
-import { ClusterLoad } from '../../src/lb/cluster-load.ts'
+import { ClusterLoad, type FnFootprint } from '../../src/lb/cluster-load.ts'
 import { Dispatch, type Lease, type Placement } from '../../src/queue/dispatch.ts'
 import { memoryQueue } from '../queue/memory-queue.ts'
-import { fn, Nodes } from './nodes.ts'
+import { fn, idle, Nodes } from './nodes.ts'
 
 /**
  * Returns a cluster in which the local node is not the function's home, and the rendezvous order.
@@ -316,4 +316,22 @@ test('a backlog spreads from the leader, although its calls end one at a time', 
   dispatch.markRecording(first)
   dispatch.release(first, 'recorded')
   expect(unfinished).toBe(99)
+})
+
+test("a node's present abilities count, and not those of its last report", () => {
+  const own = { isDraining: false, daemon: 'amd64' }
+  const loads = new ClusterLoad(1, own)
+  loads.setNodes([1, 2].map(id => ({ id, takesCalls: true })))
+  const former = { ...idle, isDraining: true, daemon: 'none' }
+  loads.report(1, { isWhole: true, node: former, fns: {} }, 0)
+  loads.report(2, { isWhole: true, node: { ...idle, daemon: 'amd64' }, fns: {} }, 0)
+  loads.onLost(2, 0)
+  const image: FnFootprint = { ...fn, fitsNode: node => node?.daemon === 'amd64' }
+  const place = () => loads.place(image, { own: undefined, tried: [], random: 0, nowMs: 0 })?.to
+
+  expect(place()).toBe(1)
+  own.daemon = 'none'
+  expect(place()).toBeUndefined()
+  Object.assign(own, { daemon: 'amd64', isDraining: true })
+  expect(place()).toBeUndefined()
 })
