@@ -3,6 +3,7 @@
  * is bounded, because a database that is broken must not keep its clients down.
  */
 import { FndError, ignoreOperational } from '../base/errors.ts'
+import { PacedTimer } from '../base/time/paced-timer.ts'
 import { pollUntil, sleep } from '../base/time/wait.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec, StartSpec } from '../exec/driver.ts'
@@ -68,6 +69,7 @@ type Phase = 'start' | 'stop'
 
 const pollMs = 50
 const stagePollMs = 1000
+const recoveryPace = { busyMs: 1000 }
 /** A first start may include the pull of an image. This leaves a rollout time for its own start. */
 const startingMsMax = 600_000
 
@@ -75,6 +77,8 @@ export class ServiceOrder implements StartOrder, Disposable {
   readonly #deps: OrderDeps
   /** Since when starts have found a server down, by the id of its function. */
   readonly #downSinceMs = new Map<string, number>()
+  /** Runs only while a server is down. No start may be waiting when that server recovers. */
+  readonly #recoveries: PacedTimer
   /** By phase and function id. Waits ask often, and the answer needs the decrypted secrets. */
   readonly #servers = new Map<string, Servers>()
   /** By phase and the ids of their functions. The services of a stack share one. */
@@ -84,6 +88,9 @@ export class ServiceOrder implements StartOrder, Disposable {
 
   constructor(deps: OrderDeps) {
     this.#deps = deps
+    this.#recoveries = new PacedTimer(deps.cluster.clock, 'watching servers', recoveryPace, () =>
+      this.#forgetRecovered(),
+    )
     this.#unsubscribe = deps.cluster.store.routes.onChange(({ fnId }) => {
       this.#servers.clear()
       this.#graphs.clear()
@@ -158,6 +165,21 @@ export class ServiceOrder implements StartOrder, Disposable {
   [Symbol.dispose](): void {
     this.#isClosed = true
     this.#unsubscribe()
+    this.#recoveries[Symbol.dispose]()
+  }
+
+  /** Gives the next outage of a server a wait of its own. Returns whether any is still down. */
+  #forgetRecovered(): boolean {
+    for (const fnId of this.#downSinceMs.keys()) {
+      const route = this.#deps.cluster.store.routes.fnById(fnId)
+      if (route === undefined || this.#isSteady(route)) this.#downSinceMs.delete(fnId)
+    }
+    return this.#downSinceMs.size > 0
+  }
+
+  /** A change of the app's config replaces a server and its clients at the same time. */
+  #isSteady(route: FnRoute): boolean {
+    return this.#isUp(route) && !isChanging(route)
   }
 
   /** Whether the server is down or about to restart, and likely to be up soon. */
@@ -167,18 +189,14 @@ export class ServiceOrder implements StartOrder, Disposable {
     const { key, volume, isService, isStopped } = exec.invocations.specOf(route)
     const { starting, hasFailed } = exec.runner.pool.holdingOf(key)
     const peers = this.#peersOf(route)
-    // A change of the app's config replaces a server and its clients at the same time.
-    if (
-      (this.#isUp(route) && !isChanging(route)) ||
-      isStopped ||
-      (!isService && exec.specs.isLocal(route))
-    ) {
+    if (this.#isSteady(route) || isStopped || (!isService && exec.specs.isLocal(route))) {
       this.#downSinceMs.delete(route.fn.id)
       return false
     }
     const nowMs = cluster.clock.monotonicMs()
     const sinceMs = this.#downSinceMs.get(route.fn.id) ?? nowMs
     this.#downSinceMs.set(route.fn.id, sinceMs)
+    this.#recoveries.wake()
     const refusal = volume && (exec.volumes.failureOf(route) ?? exec.volumes.refusalOf(volume))
     if (refusal !== undefined && refusal.code !== 'volume-busy') return false
     if (!isDeclared) return !hasFailed && nowMs - sinceMs < waitMsMax
