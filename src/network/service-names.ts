@@ -57,11 +57,18 @@ export class ServiceNames {
   readonly #planned = new Set<{ readonly appId: string; readonly names: readonly string[] }>()
   /** By app. */
   readonly #announced = new Map<string, { names: readonly string[]; readonly atMs: number }>()
+  /** Counts the changes after which a name may belong to another service. */
+  #revision = 0
 
   constructor(cluster: ClusterParts, specs: Specs, taken: TakenNames) {
     this.#cluster = cluster
     this.#specs = specs
     this.#taken = taken
+    const onChange = (): void => {
+      this.#revision += 1
+    }
+    cluster.store.routes.onChange(onChange)
+    cluster.store.bundles.onStored(onChange)
   }
 
   /**
@@ -100,10 +107,12 @@ export class ServiceNames {
   /** The result finds the service with this name, and is cheap enough for each call. */
   finderOf(appId: string, name: string): () => FnRoute | undefined {
     let route: FnRoute | undefined
+    let revision = this.#revision
     return () => {
-      // After a change, an alias may belong to another service.
-      if (route === undefined || route !== this.#cluster.store.routes.fnById(route.fn.id))
+      // A new service can take a name over, although the one that had it has not changed.
+      if (route === undefined || revision !== this.#revision)
         route = this.servicesOf(appId).get(name)
+      revision = this.#revision
       return route
     }
   }
