@@ -24,7 +24,10 @@ export function ownUrlsOf(
   const isDirect = localUrl.startsWith('http:') && !proxies.hasProtocol
   return {
     process: isDirect ? localUrl : publicUrl || localUrl,
-    container: publicUrl || urlBeyondLoopback(localUrl, host, interfaces),
+    // The host may get its addresses after fnd has started, as when Docker starts later.
+    get container() {
+      return publicUrl || urlBeyondLoopback(localUrl, host, interfaces)
+    },
   }
 }
 

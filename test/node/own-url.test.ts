@@ -21,3 +21,12 @@ test.each([
   const config = { host, publicUrl, proxies: { hasProtocol } }
   expect(ownUrlsOf(config, url, interfaces)).toEqual({ process: own, container: other })
 })
+
+test('containers get an address that the host has only got after the start of fnd', () => {
+  const config = { host: '0.0.0.0', publicUrl: '', proxies: { hasProtocol: false } }
+  let present = {}
+  const urls = ownUrlsOf(config, local, () => present)
+  expect(urls.container).toBeUndefined()
+  present = interfaces()
+  expect(urls.container).toBe('http://172.17.0.1:8080')
+})
