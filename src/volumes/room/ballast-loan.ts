@@ -23,15 +23,17 @@ export class BallastLoan {
   /** How many snapshots are being written with the loan. */
   #borrowers = 0
   #isLent = false
-  /** A cached result, reset to undefined when the rows of volumes change. */
+  /** A cached result, reset to undefined when the rows of volumes or nodes change. */
   #hasLargeSnapshot: boolean | undefined
 
   constructor(cluster: ClusterParts, dataDir: string) {
     this.#cluster = cluster
     this.#dataDir = dataDir
-    cluster.store.onTable('volumes', () => {
-      this.#hasLargeSnapshot = undefined
-    })
+    for (const table of ['volumes', 'nodes']) {
+      cluster.store.onTable(table, () => {
+        this.#hasLargeSnapshot = undefined
+      })
+    }
   }
 
   /** The size that the ballast should have now. */
