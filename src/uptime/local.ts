@@ -9,6 +9,7 @@ import type { ExecParts } from '../exec/parts.ts'
 import { RecentTrials } from '../model/deploys/recent-trials.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import type { App, Fn } from '../model/objects.ts'
+import { hasPrivatePorts } from '../model/private-ports.ts'
 import { isFinished } from '../model/services/finished.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { quietStartMs } from '../model/services/waiting-start.ts'
@@ -18,7 +19,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import { storeFinish } from './finishes.ts'
 import { FirstStarts } from './first-starts.ts'
 import { InstanceHistory } from './instance-history.ts'
-import { type ServiceReport, safeModeObstacle } from './report.ts'
+import { drainObstacle, type ServiceReport, safeModeObstacle } from './report.ts'
 
 export interface LocalDeps {
   readonly cluster: ClusterParts & { readonly safeMode: { readonly isOn: boolean } }
@@ -135,6 +136,11 @@ export class LocalServices {
   #obstacleOf(route: FnRoute, spec: FnSpec): string | undefined {
     const { cluster, exec } = this.#deps
     if (cluster.safeMode.isOn) return safeModeObstacle
+    // A drained node still keeps a minimum of instances, and services with private ports.
+    const needsKeeper =
+      isKeptWarm(route.fn) && spec.instancesMin === 0 && !hasPrivatePorts(route.fn)
+    if (needsKeeper && cluster.store.state.node(cluster.nodeId)?.state === 'draining')
+      return drainObstacle
     if (!exec.specs.isLocal(route)) return undefined
     if (exec.runner.pool.holdingOf(spec.key).roomMb >= spec.memoryMb) return undefined
     const quota = Number.isFinite(quotaMbOf(route.app)) ? " within the app's memory quota" : ''

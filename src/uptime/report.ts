@@ -5,6 +5,7 @@ import { PeerMethod } from '../cluster/link/peer-method.ts'
 import { isProcessReport, isUnplacedProcess } from '../processes/reports.ts'
 
 export const safeModeObstacle = 'its node is in safe mode'
+export const drainObstacle = 'its node is drained'
 
 /** Consecutive failures of one kind, with the reason of the last. */
 export type Failures = is.Infer<typeof isFailures>

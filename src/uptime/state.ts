@@ -9,6 +9,7 @@ import { shellWord } from '../base/shell-word.ts'
 import { isTrouble, type ServiceState } from '../model/services/state.ts'
 import type { ProcessReport, UnplacedProcess } from '../processes/reports.ts'
 import {
+  drainObstacle,
   type Failures,
   type InstanceReport,
   type ServiceReport,
@@ -69,6 +70,12 @@ const unknown: Verdict = {
   state: 'unknown',
   reason: 'a node did not report in time, or runs an older fnd',
 }
+
+const obstacleHints: Readonly<Record<string, string>> = {
+  [safeModeObstacle]: 'see the warning safe-mode in: fnd status',
+  [drainObstacle]: 'end the drain with fnd nodes undrain, or add a node; see: fnd nodes',
+}
+const memoryHint = 'lower --memory, stop another service, or add a node; see: fnd nodes usage'
 
 /** With these errors no process has run, so its log says nothing. */
 const nodeRemedies = [
@@ -164,12 +171,9 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
   }
 
   const startingMs = least(all.map(one => one.startingMs))
-  const [obstacle] = nodes.every(one => one.obstacle) ? nodes.map(one => one.obstacle) : []
+  const obstacle = obstacleOf(nodes)
   if (startingMs === undefined && obstacle !== undefined) {
-    const hint =
-      obstacle === safeModeObstacle
-        ? 'see the warning safe-mode in: fnd status'
-        : 'lower --memory, stop another service, or add a node; see: fnd nodes usage'
+    const hint = obstacleHints[obstacle] ?? memoryHint
     return { state: 'down', reason: obstacle, hint, ageMs: endedAgeMs }
   }
   if (startingMs === undefined && count === 0) {
@@ -178,6 +182,13 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
   const outage = outageDuringStart(all, crashes)
   if (outage !== undefined) return { state: 'down', ...outage, hint, isUnproven: true }
   return { state: 'starting', reason: whyStarting(nodes, crashes), ageMs: startingMs }
+}
+
+/** Undefined if any node could start an instance. The reason of an active node comes first. */
+function obstacleOf(nodes: Facts['nodes']): string | undefined {
+  const obstacles = nodes.map(one => one.obstacle)
+  if (obstacles.includes(undefined)) return undefined
+  return obstacles.find(one => one !== drainObstacle) ?? obstacles[0]
 }
 
 function whyStarting(nodes: Facts['nodes'], crashes: Failures | undefined): string {

@@ -1,5 +1,6 @@
 /** These tests send no request to a service, because a request would start it. */
 import { afterAll, expect, test } from 'bun:test'
+import type { WireService } from '../../src/wire/services.ts'
 import { openServer } from '../api/access/server.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
 import { until } from '../until.ts'
@@ -53,4 +54,30 @@ test('a single server keeps its web services running after a drain and an undrai
   await user.ok('deploy web --app blog')
   await until(() => running.size === 2, 'the new service runs')
   expect((await user.run('status')).code).toBe(0)
+})
+
+test('a service that only a drained node could start is down until the undrain', async () => {
+  await using project = openProject()
+  const { user, running } = project
+  const stateOf = async () =>
+    (await fnd.ok('GET /fnd/v1/services')).items.find(
+      (one: WireService) => one.function === 'wiki/web',
+    )
+  await user.ok('deploy web --app wiki')
+  await until(() => running.size === 1, 'the service runs')
+  await user.ok('nodes drain 1')
+
+  // The node may restart the service until it has given it up, a moment after the drain.
+  await until(
+    async () => {
+      for (const crash of running) crash()
+      return (await stateOf()).reason === 'its node is drained'
+    },
+    'the service is down',
+    20_000,
+  )
+  expect((await user.run('status')).stdout).toMatch(/wiki\/web is down.*fnd nodes undrain/s)
+
+  await user.ok('nodes undrain 1')
+  await until(() => running.size === 1, 'the service starts again')
 })

@@ -3,7 +3,7 @@ import { FndError } from '../../src/base/errors.ts'
 import type { InstanceEvent } from '../../src/exec/observers.ts'
 import type { ProcessReport } from '../../src/processes/reports.ts'
 import { InstanceHistory } from '../../src/uptime/instance-history.ts'
-import { safeModeObstacle } from '../../src/uptime/report.ts'
+import { drainObstacle, safeModeObstacle } from '../../src/uptime/report.ts'
 import { type Facts, type Goal, stateOf } from '../../src/uptime/state.ts'
 
 const web: Goal = { path: 'shop/web', type: 'web', count: 1 }
@@ -59,6 +59,15 @@ test('the reports of all nodes decide together', () => {
 test('a service that safe mode keeps down gets no advice about memory', () => {
   const nodes = [{ ...node(`${up(2)} stopping@5 gone@5`, 9), obstacle: safeModeObstacle }]
   expect(stateOf(web, { ...nothing, nodes }).hint).toContain('safe-mode')
+})
+
+test('a drained node is an obstacle only if no other node can start the service', () => {
+  const ended = node(`${up(2)} stopping@5 gone@5`, 9)
+  const drained = { ...ended, obstacle: drainObstacle }
+  const verdict = (...nodes: Facts['nodes']) => stateOf(web, { ...nothing, nodes })
+  expect(verdict(drained, ended).state).toBe('starting')
+  expect(verdict(drained, drained).hint).toContain('undrain')
+  expect(verdict(drained, { ...ended, obstacle: 'no memory' }).reason).toBe('no memory')
 })
 
 test('a service stays down while the next version is tried', () => {
