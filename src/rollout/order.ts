@@ -216,9 +216,12 @@ export class ServiceOrder implements StartOrder, Disposable {
     return Boolean(isHere) || this.#peersOf(route).some(one => one.free + one.running > 0)
   }
 
+  /** The last report of a node that is gone still lists its instances. */
   #peersOf(route: FnRoute): NodeCandidate[] {
     const { seen } = this.#deps.balancer().explain(route)
-    return seen.filter(one => !one.isLocal)
+    return seen.filter(
+      one => !one.isLocal && one.exclusion !== 'lost' && one.exclusion !== 'silent',
+    )
   }
 
   /** What runs here, may use the server, and is about to stop because the node stops or drains. */

@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, jest, test } from 'bun:test'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { specOf } from '../../src/exec/specs/spec.ts'
+import type { ExclusionReason } from '../../src/lb/candidate.ts'
 import { type OrderDeps, ServiceOrder } from '../../src/rollout/order.ts'
 import { RouteTable } from '../../src/store/state/routing/routes.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
@@ -21,7 +22,7 @@ function openStack() {
       aFn('W', 'A', { name: 'web', annotations: { 'fnd.io/depends-on': '"db"' } }),
     ].map(row => ({ kind: 'fn' as const, id: row.id, row })),
   ])
-  const db: { upOn?: 'this node' | 'a peer' | undefined } = {}
+  const db: { upOn?: 'this node' | 'a peer' | undefined; exclusion?: ExclusionReason } = {}
   const serviceSpecOf = ({ app, fn }: FnRoute) =>
     specOf(app, fn, {}, { concurrency: 1, pauseAfterMs: Infinity, isService: true })
   const pool = {
@@ -37,7 +38,9 @@ function openStack() {
       specs: { needsInstances: () => true },
     }),
     balancer: () => ({
-      explain: () => ({ seen: [{ free: Number(db.upOn === 'a peer'), running: 0 }] }),
+      explain: () => ({
+        seen: [{ free: Number(db.upOn === 'a peer'), running: 0, exclusion: db.exclusion }],
+      }),
     }),
     variablesOf: () => ({}),
   } as unknown as OrderDeps)
@@ -63,5 +66,18 @@ test.each(['this node', 'a peer'] as const)(
 
     stack.db.upOn = undefined
     expect(stack.awaitedByWeb()).toBe('db')
+  },
+)
+
+test.each([
+  ['lost', 'db'],
+  ['silent', 'db'],
+  ['draining', undefined],
+] as const)(
+  'if a %s node has last reported the server up, a client awaits %p',
+  (exclusion, name) => {
+    using stack = openStack()
+    Object.assign(stack.db, { upOn: 'a peer', exclusion })
+    expect(stack.awaitedByWeb()).toBe(name)
   },
 )
