@@ -230,6 +230,7 @@ const rollbackBody = wireObject(
     deploy: t.Optional(
       t.Number({ description: 'Fail unless this is the deploy to undo, so that a retry is safe.' }),
     ),
+    alone: flag('Undo only the newest deploy, without the failed ones before it.'),
     dry_run: flag('Only report the changes.'),
   },
   'The rollback of an app.',
@@ -240,6 +241,11 @@ const rollbackSchema = () =>
   t.Object(
     {
       deploy: deployRecordSchema(),
+      failed_tries: recent(
+        t.Array(deployRecordSchema(), {
+          description: 'The failed deploys right before it, which are undone too. Newest first.',
+        }),
+      ),
       changes: t.Array(changeSchema(), { description: '`keep` marks what is not taken back.' }),
       warnings: t.Array(t.String()),
       next: t.Nullable(t.Number({ description: 'The deploy that another rollback would undo.' })),
@@ -346,7 +352,9 @@ export const deployRoutes = {
   ...group({ tag: 'Apps', isReplicated: true })({
     'POST /fnd/v1/apps/:app_id/rollback': {
       summary: 'Undo the last deploy of an app',
-      description: 'Applies all changes atomically. No job runs, and data stays as it is.',
+      description:
+        'Applies all changes atomically. No job runs, and data stays as it is. After an attempt ' +
+        'that has left nothing to undo, it changes nothing, and reports the deploy number 0.',
       params: appParams,
       body: rollbackBody,
       response: json(rollbackSchema, 'The changes'),

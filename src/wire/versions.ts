@@ -73,7 +73,8 @@ export const deployRecordSchema = () =>
         t.Boolean({ description: "The deploy has the request's `Fnd-Deploy-Id`." }),
       ),
       incomplete: t.Boolean({
-        description: 'The deploy has not got past a job, a release command or a trial start.',
+        description:
+          'The deploy has not got past one of its steps, such as a job or a trial start.',
       }),
       snapshots: t.Array(
         t.Object({ volume_id: t.String(), volume: t.String(), number: t.Number() }),
@@ -181,7 +182,60 @@ const restartBody = wireObject(
   'How to restart.',
 )
 
+const attemptBody = wireObject(
+  {
+    id: t.Optional(t.String({ maxLength: 64, description: 'Set to report that it has failed.' })),
+    functions: t.Optional(
+      t.Array(t.String(), { description: 'The names of the deployed functions (default: all).' }),
+    ),
+  },
+  'A deploy that begins or has failed.',
+)
+
+const attemptSchema = () =>
+  t.Object(
+    { id: t.String({ description: 'Take the deploy lock with this `Fnd-Deploy-Id`.' }) },
+    { title: 'DeployAttempt' },
+  )
+
+const settledSchema = () =>
+  t.Object(
+    {
+      attempt: t.Nullable(
+        t.Object({
+          author: t.String(),
+          created_at: updatedAtSchema,
+          changed: t.Boolean({ description: "It has made the function's latest change." }),
+        }),
+      ),
+    },
+    { title: 'SettledAttempt' },
+  )
+
 export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
+  'POST /fnd/v1/deploy-attempts/:app': {
+    summary: 'Report that a deploy begins or has failed',
+    description:
+      'The next rollback then undoes only what this deploy has stored. Nothing is stored for an ' +
+      'app that does not exist.',
+    params: t.Object({ app: t.String() }),
+    body: attemptBody,
+    response: json(attemptSchema, 'The attempt'),
+    errors: [400, 503],
+  },
+  'DELETE /fnd/v1/deploy-attempts/:app/:id': {
+    summary: 'Report that a deploy has succeeded',
+    params: t.Object({ app: t.String(), id: t.String() }),
+    response: noBody(),
+    errors: [503],
+  },
+  'DELETE /fnd/v1/fns/:fn_id/deploy-attempt': {
+    summary: 'Take the unfinished deploy of a function, before rolling it back',
+    description: 'If that deploy has not changed the function, a rollback would undo a good one.',
+    params: fnParams,
+    response: json(settledSchema, 'The attempt, which the next request no longer finds'),
+    errors: [404, 503],
+  },
   'GET /fnd/v1/apps/:app_id/deploys': {
     summary: 'List the deploys of an app',
     description: 'Deploys are recorded once every node runs a release later than 0.7.0.',

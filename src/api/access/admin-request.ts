@@ -277,6 +277,14 @@ export class AdminRequest {
     return this.#deps.state.propose({ type: 'deploy.record', deploy, ...(lockId && { lockId }) })
   }
 
+  /** Writes what is known of an unfinished deploy, without changing its app. */
+  async proposeAttempt(
+    command: Extract<Command, { type: `deploy-attempt.${string}` }>,
+  ): Promise<void> {
+    const outcome = await this.#deps.state.propose(command)
+    if (!outcome.ok) throw new FndError(outcome.code)
+  }
+
   /** The age includes the client's build and upload, and the trial starts within this request. */
   deployAgeMs(): number {
     const beforeMs = Number(this.parts.request.headers.get(deployAgeHeader)) || 0

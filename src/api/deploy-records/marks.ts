@@ -12,11 +12,12 @@ import {
 import type { ProjectInput } from '../../wire/deploys.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import { deployIdOf } from '../deploy/deploy-id.ts'
+import { hasLastFailed } from './history.ts'
 
 type Deps = WithAdminRequest<Pick<AdminDeps, 'state' | 'clock' | 'ids'>>
 type Details = Pick<
   DeployMark,
-  'files' | 'profiles' | 'snapshots' | 'isAttempt' | 'hasJobs' | 'undoes'
+  'files' | 'profiles' | 'snapshots' | 'isAttempt' | 'hasJobs' | 'undoes' | 'undoesFrom'
 >
 
 /** Makes the further changes of this request a part of its deploy's record. */
@@ -41,9 +42,13 @@ function markOf(deps: Deps, appName: string, details: Details): DeployMark | und
   }
 }
 
-function recordsOfApp({ state }: Deps, name: string): DeployRecord[] | undefined {
-  const [app] = state.apps({ name }, { after: '', limit: 1 })
-  return app && state.deployRecords(app.id)
+function findAppId({ state }: Deps, name: string): string | undefined {
+  return state.apps({ name }, { after: '', limit: 1 })[0]?.id
+}
+
+function recordsOfApp(deps: Deps, name: string): DeployRecord[] | undefined {
+  const appId = findAppId(deps, name)
+  return appId === undefined ? undefined : deps.state.deployRecords(appId)
 }
 
 /** The record of the deploy that this request belongs to, also if its client sends no ID. */
@@ -88,9 +93,15 @@ export async function recordJob(deps: Deps, appName: string): Promise<void> {
   await writeRecord(deps, appName, { isAttempt: true, hasJobs: true })
 }
 
-/** Ends the attempt of a deploy whose last request had no change that could carry the mark. */
+/**
+ * Ends the attempt of a deploy whose last request had no change that could carry the mark. The
+ * repeat of a failed deploy gets a record even without changes, because it ends that run of failures.
+ */
 export async function recordCompletion(deps: Deps, input: ProjectInput): Promise<void> {
-  if (!input.is_partial && findDeployRecord(deps, input.name)?.isAttempt)
+  const appId = findAppId(deps, input.name)
+  if (input.is_partial || appId === undefined) return
+  const own = findDeployRecord(deps, input.name)
+  if (own === undefined ? hasLastFailed(deps.state, appId) : own.isAttempt)
     await writeRecord(deps, input.name, { isAttempt: false })
 }
 

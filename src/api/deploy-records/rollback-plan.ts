@@ -1,8 +1,9 @@
-/** Computes the commands that undo one deploy of an app, and a readable list of them. */
+/** Computes the commands that undo deploys of an app, and a readable list of them. */
 
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import type { RecordedChange, RecordedFn } from '../../model/deploys/record.ts'
+import { combineChanges, hasNewVersion } from '../../model/deploys/combine.ts'
+import type { DeployRecord, RecordedChange, RecordedFn } from '../../model/deploys/record.ts'
 import { type Reverted, revertValues } from '../../model/deploys/revert.ts'
 import { served } from '../../model/deploys/rollout.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
@@ -33,6 +34,8 @@ export class RollbackPlan {
   readonly warnings: string[] = []
   readonly #deps: Deps
   readonly #app: App
+  readonly #deploys: readonly DeployRecord[]
+  /** The number of the newest deploy, by which the messages name all of them. */
   readonly #number: number
   readonly #atMs: number
   /** The functions that the app will have, by name. */
@@ -43,20 +46,22 @@ export class RollbackPlan {
   readonly #writes: ObjectCommand[] = []
   readonly #removedTriggerIds = new Set<string>()
 
-  constructor(deps: Deps, app: App, number: number) {
+  /** `deploys` follow each other, and begin with the newest. */
+  constructor(deps: Deps, app: App, deploys: readonly DeployRecord[]) {
     this.#deps = deps
     this.#app = app
-    this.#number = number
+    this.#deploys = deploys
+    this.#number = deploys[0]?.number ?? 0
     this.#atMs = deps.clock.nowMs()
     const stored = deps.state.fns({ appId: app.id }, { after: '', limit: 2 ** 31 - 1 })
     this.#fns = new Map(stored.map(fn => [fn.name, fn]))
-    const changes = deps.state.deployChanges(app.id, number)
+    const changes = combineChanges(deploys.map(one => deps.state.deployChanges(app.id, one.number)))
     const { before, after } = changes.app ?? {}
     if (before && after) this.#revertApp(before, after)
     for (const change of changes.fns) this.#planFn(change)
     if ((after && !before) || (stored.length > 0 && this.#fns.size === 0))
       throw impossible(
-        `${app.name} had nothing to run before deploy ${number}; ` +
+        `${app.name} had nothing to run before deploy ${deploys.at(-1)?.number}; ` +
           `to take it offline: fnd stop ${shellWord(app.name)}`,
       )
     for (const change of changes.triggers) this.#planTrigger(change)
@@ -66,6 +71,11 @@ export class RollbackPlan {
   /** Removals come first, so that addresses and volumes can move between functions. */
   get commands(): readonly ObjectCommand[] {
     return [...this.#removals, ...this.#writes]
+  }
+
+  /** The app's functions as the plan leaves them. */
+  get fns(): readonly Fn[] {
+    return [...this.#fns.values()]
   }
 
   #report(action: ProjectChange['action'], names: readonly string[], details: string[]): void {
@@ -145,8 +155,8 @@ export class RollbackPlan {
     const { id } = fnStampFrom(this.#deps, { app_id: appId, name })
     const fn = { ...former, id, createdMs: this.#atMs, updatedMs: this.#atMs }
     const setSince = state.secrets({ appId, fnId: id }).map(one => one.name)
-    const secrets = state
-      .removedSecrets(appId, this.#number)
+    const secrets = this.#deploys
+      .flatMap(({ number }) => state.removedSecrets(appId, number))
       .filter(one => one.fnId === former.id && !setSince.includes(one.name))
     this.#fns.set(name, fn)
     this.#newIds.set(former.id, id)
@@ -189,6 +199,7 @@ export class RollbackPlan {
     const finishedAt = before.fn.annotations[finishedMarker]
     if (finishedAt !== undefined && state.rollout(id) === undefined)
       annotations[finishedMarker] = finishedAt
+    this.#fns.set(name, patchedFn(inVersion(now), { annotations }))
     if (switches)
       this.#writes.push({
         type: 'fn.traffic',
@@ -214,8 +225,7 @@ export class RollbackPlan {
 
   /** Undefined if the deploy changed only settings that all versions share. */
   #formerVersion(before: RecordedFn, after: RecordedFn, now: Fn): Version | undefined {
-    const keys = ['version', 'newestVersion', 'canaryPercent'] as const
-    if (keys.every(key => before[key] === after[key])) return undefined
+    if (!hasNewVersion(before, after)) return undefined
     const kept = now.id === before.fn.id ? this.#deps.state.versions(now) : []
     const version = kept.find(one => one.number === before.servedVersion)
     if (version !== undefined) return version

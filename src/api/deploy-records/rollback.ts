@@ -1,11 +1,12 @@
 /** Undoes the last deploy of an app in one log entry. The nodes keep the order of the starts. */
 
 import { FndError } from '../../base/errors.ts'
+import { type DeployAttempt, deployAttemptsSince } from '../../model/deploys/attempts.ts'
 import {
   type DeployRecord,
   deployRecordsSince,
+  isInEffect,
   lastEffectiveOf,
-  rollbackTargetOf,
   skippedWithJobs,
 } from '../../model/deploys/record.ts'
 import type { App } from '../../model/objects.ts'
@@ -13,23 +14,29 @@ import { batchMax } from '../../store/state/command-shape.ts'
 import type { RollbackInput } from '../../wire/deploys.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import type { SecretsDeps } from '../projects/secrets.ts'
+import { readRollbackTargets, readWithFailedTries } from './history.ts'
 import { markRequest } from './marks.ts'
 import { impossible, RollbackPlan } from './rollback-plan.ts'
 
 type Deps = WithAdminRequest<AdminDeps & SecretsDeps>
 
 export interface Rollback {
+  /** Its number is 0 for an attempt that leaves nothing to undo. */
   readonly undone: DeployRecord
+  /** The failed deploys before `undone` that are undone with it, newest first. */
+  readonly tries: readonly DeployRecord[]
   readonly plan: RollbackPlan
-  /** The deploy that another rollback would undo. */
-  readonly next: DeployRecord | undefined
+  /** The deploys that another rollback would undo, newest first. */
+  readonly next: readonly DeployRecord[]
 }
 
 /** Rejects with `FndError` if the rollback is refused, and has then changed nothing. */
 export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): Promise<Rollback> {
   const { state, adminRequest } = deps
   const records = state.deployRecords(app.id)
-  const undone = rollbackTargetOf(records)
+  const attempt = input.alone ? undefined : state.deployAttempt(app.id, '')
+  const targets = chooseTargets(deps, app, input, attempt)
+  const [undone = attempt && asRecord(attempt), ...tries] = targets
   if (undone === undefined) {
     const isUpgrading = state.clusterVersion() < deployRecordsSince
     const reason = isUpgrading ? ', because a node still runs an older fnd' : ''
@@ -42,8 +49,8 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
     throw impossible(
       `the next deploy of ${app.name} to undo is ${undone.number}, not ${input.deploy}`,
     )
-  const plan = new RollbackPlan(deps, app, undone.number)
-  for (const { number } of skippedWithJobs(records, undone))
+  const plan = new RollbackPlan(deps, app, targets)
+  for (const { number } of targets.length > 0 ? skippedWithJobs(records, undone) : [])
     plan.warnings.push(
       `warning: this skips deploy ${number}, which ran a job but changed no service, ` +
         `and undoes deploy ${undone.number}`,
@@ -51,12 +58,40 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
   const { commands } = plan
   if (commands.length > batchMax)
     throw impossible(`a rollback can make at most ${batchMax} changes; deploy the earlier files`)
-  const earlier = records.filter(one => one.number < undone.number && !one.undoneBy)
-  const result = { undone, plan, next: lastEffectiveOf(earlier) }
+  const first = targets.at(-1)?.number ?? Infinity
+  const earlier = records.filter(one => one.number < first && !one.undoneBy)
+  const last = lastEffectiveOf(earlier)
+  const result = { undone, tries, plan, next: last ? readWithFailedTries(state, app.id, last) : [] }
   if (input.dry_run) return result
-  const { files, profiles } = earlier.find(one => one.files !== undefined) ?? {}
-  markRequest(deps, app.name, { undoes: undone.number, files, profiles })
-  const outcome = await adminRequest.propose({ type: 'batch', commands })
-  if (!outcome.ok) throw new FndError(outcome.code)
+  if (targets.length > 0) {
+    const { files, profiles } = earlier.find(one => one.files !== undefined) ?? {}
+    const undoesFrom = tries.at(-1)?.number
+    markRequest(deps, app.name, { undoes: undone.number, undoesFrom, files, profiles })
+    const outcome = await adminRequest.propose({ type: 'batch', commands })
+    if (!outcome.ok) throw new FndError(outcome.code)
+  }
+  if (attempt !== undefined) {
+    const settled = { appId: app.id, id: attempt.id, target: '' }
+    await adminRequest.proposeAttempt({ type: 'deploy-attempt.settle', ...settled })
+  }
   return result
+}
+
+function chooseTargets(
+  { state }: Deps,
+  app: App,
+  { alone, deploy }: RollbackInput,
+  attempt: DeployAttempt | undefined,
+): DeployRecord[] {
+  if (alone) return state.deployRecords(app.id).filter(isInEffect).slice(0, 1)
+  const usual = readRollbackTargets(state, app.id, attempt)
+  // An attempt does not hold back a client that names the deploy to undo.
+  const isOther = deploy !== undefined && deploy !== (usual[0]?.number ?? 0)
+  const targets = isOther ? readRollbackTargets(state, app.id, undefined) : usual
+  // An older node would mark only one of them as undone.
+  return state.clusterVersion() < deployAttemptsSince ? targets.slice(0, 1) : targets
+}
+
+function asRecord(attempt: DeployAttempt): DeployRecord {
+  return { ...attempt, number: 0, versions: {}, changed: [], isAttempt: true }
 }

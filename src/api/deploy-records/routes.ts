@@ -10,6 +10,7 @@ import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import type { SecretsDeps } from '../projects/secrets.ts'
+import { deployAttemptsApi } from './attempts.ts'
 import { rollBackApp } from './rollback.ts'
 import { RollbackPlan } from './rollback-plan.ts'
 
@@ -18,6 +19,7 @@ export function deployRecordsApi(
 ): RouteHandlers {
   const { state } = shared
   return {
+    ...deployAttemptsApi(shared),
     'GET /fnd/v1/apps/:app_id/deploys': ({ params, request }) => {
       const records = state.deployRecords(requireApp(state, params.app_id).id)
       const id = deployIdOf(request)
@@ -33,13 +35,14 @@ export function deployRecordsApi(
         await waitForOtherDeploy(deps, request, requireApp(state, params.app_id).name)
       await deps.readBarrier.linearize()
       const app = requireApp(state, params.app_id)
-      const { undone, plan, next } = await rollBackApp(deps, app, body)
+      const { undone, tries, plan, next } = await rollBackApp(deps, app, body)
       const { changes, warnings } = plan
       return jsonResponse({
         deploy: recordToWire(undone),
+        failed_tries: tries.map(recordToWire),
         changes,
         warnings,
-        next: next && canUndo(deps, app, next.number) ? next.number : null,
+        next: next[0] && canUndo(deps, app, next) ? next[0].number : null,
       })
     },
   }

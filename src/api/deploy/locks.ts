@@ -7,6 +7,7 @@ import {
   type LockRequest,
   longPollMs,
 } from '../../processes/deploy-lock/locks.ts'
+import { prefers } from '../access/notices.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
@@ -25,7 +26,8 @@ export function deployLocksApi(deps: LockDeps): RouteHandlers {
       holdConnection(request)
       const wanted = lockRequestOf(deps, request, params.app, 'deploy')
       // The first response comes at once, so that the client can say whom it waits for.
-      const waitMs = deployIdOf(request) === undefined ? 0 : longPollMs
+      const isFirst = deployIdOf(request) === undefined || prefers(request, 'respond-async')
+      const waitMs = isFirst ? 0 : longPollMs
       const attempt = await deployLocks.acquire(wanted, waitMs, request.signal)
       const { other } = attempt
       return jsonResponse({

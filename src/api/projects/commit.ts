@@ -51,7 +51,7 @@ export async function commitProject(
     if (trial && (!detect || trial.isService)) servesHttp.set(name, trial.servesHttp)
   }
   await waitForOtherDeploy(deps, request, input.name)
-  const isAttempt = input.is_partial ? undefined : false
+  const isAttempt = input.is_partial === true
   markRequest(deps, input.name, { files: input.files, profiles: input.profiles, isAttempt })
   const down = await findDownMembers(deps, input.name)
   const sinceMs = performance.now()

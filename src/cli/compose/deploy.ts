@@ -50,6 +50,7 @@ export async function deployCompose(
   for (const path of unreadOverridesOf(paths))
     terminal.note(printable(`${path} is not read; to merge it, name it as well`))
   const stack = stackOf(session, paths, flags)
+  await options.attempts?.begin(stack.name)
   const version = await commonCommandVersion(client)
   if (version < functionSettings.service.opensAnyPort.since)
     throw tooOldError(client.url, 'for Compose files')

@@ -17,16 +17,17 @@ const releaseTimeoutMs = 5000
 
 /**
  * Every request of `session.client` within `work` names the lock. While a node is too old for
- * locks, `work` runs without one.
+ * locks, `work` runs without one. The server chooses the lock's ID unless `wantedId` is given.
  */
 export async function withDeployLock<T>(
   session: Session,
   app: string,
   work: () => Promise<T>,
+  wantedId?: string,
 ): Promise<T> {
   const { client } = session
   if (client.deployId !== undefined) return work()
-  const id = await acquire(session, app)
+  const id = await acquire(session, app, wantedId)
   if (id === undefined) return work()
   const ended = new AbortController()
   client.deployId = id
@@ -46,10 +47,14 @@ async function release(client: FndClient, app: string, id: string): Promise<void
   await client.open('DELETE /fnd/v1/deploy-locks/:app/:id', input).catch(() => undefined)
 }
 
-async function acquire({ client, terminal }: Session, app: string): Promise<string | undefined> {
+async function acquire(
+  { client, terminal }: Session,
+  app: string,
+  wantedId: string | undefined,
+): Promise<string | undefined> {
   if (!(await reachesCommandVersion(client, deployLocksSince))) return undefined
   using _ = terminal.interrupts.explain(() => `${app} was not changed`)
-  let lock = await request(client, app)
+  let lock = await request(client, app, wantedId, true)
   // Without the header, the deploy's own requests would wait for its lock.
   if (lock?.has_header === false) {
     terminal.note(`warning: ${app} is not locked, because a proxy removes the header Fnd-Deploy-Id`)
@@ -61,7 +66,7 @@ async function acquire({ client, terminal }: Session, app: string): Promise<stri
     const subject = [lock.other?.holder, lock.running, lock.missing_nodes].join()
     if (subject !== shown) terminal.note(printable(waitingText(app, lock)))
     shown = subject
-    lock = await request(client, app, lock.id)
+    lock = await request(client, app, lock.id, false)
   }
   if (lock?.other !== undefined) terminal.note(printable(takeoverText(app, lock)))
   return lock?.id
@@ -70,9 +75,13 @@ async function acquire({ client, terminal }: Session, app: string): Promise<stri
 async function request(
   client: FndClient,
   app: string,
-  id?: string,
+  id: string | undefined,
+  isFirst: boolean,
 ): Promise<WireDeployLock | undefined> {
-  const headers = { [deployIdHeader]: id ?? noDeployId }
+  const headers = {
+    [deployIdHeader]: id ?? noDeployId,
+    ...(isFirst && { prefer: 'respond-async' }),
+  }
   for (let failedMs: number | undefined; ; await Bun.sleep(retryMs)) {
     let status = 503
     try {
@@ -83,7 +92,7 @@ async function request(
       if (hasCode(error, 'upgrade-pending')) return undefined
       failedMs ??= performance.now()
       const mayPass = error instanceof CliError && status >= 502 && status <= 504
-      if (id === undefined || !mayPass || performance.now() - failedMs > outageMsMax) throw error
+      if (isFirst || !mayPass || performance.now() - failedMs > outageMsMax) throw error
     }
   }
 }

@@ -19,6 +19,7 @@ import { warnOfHiddenValues } from './plan/secrets.ts'
 import { watchSyncedFiles } from './report/synced-files.ts'
 import { noteHowToUndo } from './report/undo.ts'
 import { warnOfResult } from './report/warnings.ts'
+import { rollBackOwnDeploy } from './rollback-on-failure.ts'
 import type {
   Committed,
   DeployOptions,
@@ -41,27 +42,40 @@ export async function deploy(
     for (const fn of target.fns) fns.push(await buildAndUpload(session, target, fn, options))
   const results: DeployResult[] = []
   for (const [target, fns] of uploaded) {
-    const { name } = target.app
-    const run = (): Promise<DeployResult> =>
-      showStartsDuring(
-        session,
-        name,
-        store(session, target, fns, options),
-        target.advisePort,
-      ).catch(async error => {
-        if (!options.watch) await noteHowToUndo(session, name)
-        throw error
-      })
-    const result = await (options.isDry ? run() : withDeployLock(session, name, run)).catch(
-      error => {
-        throw error instanceof CliError ? (target.explain?.(error) ?? error) : error
-      },
-    )
+    const result = await storeUnderLock(session, target, fns, options).catch(error => {
+      if (options.rollbackOnFailure)
+        for (const { app } of targets.slice(0, results.length))
+          session.terminal.note(`${app.name} was deployed before the failure, and stays so`)
+      throw error instanceof CliError ? (target.explain?.(error) ?? error) : error
+    })
     await warnOfResult(session, target, result, targets, options)
     await target.report?.(result)
     results.push(result)
   }
   return { ...join(results), fns: results.flatMap(one => one.fns) }
+}
+
+function storeUnderLock(
+  session: Session,
+  target: Target,
+  fns: readonly UploadedFn[],
+  options: DeployOptions,
+): Promise<DeployResult> {
+  const { name } = target.app
+  const { attempts } = options
+  const run = async (): Promise<DeployResult> => {
+    // Without a lock, the server could not tell which record belongs to the attempt.
+    if (session.client.deployId === undefined) await attempts?.end([name])
+    try {
+      const storing = store(session, target, fns, options)
+      return await showStartsDuring(session, name, storing, target.advisePort)
+    } catch (error) {
+      if (options.rollbackOnFailure) await rollBackOwnDeploy(session, name)
+      else if (!options.watch) await noteHowToUndo(session, name)
+      throw error
+    }
+  }
+  return options.isDry ? run() : withDeployLock(session, name, run, attempts?.idOf(name))
 }
 
 async function store(

@@ -12,6 +12,7 @@ import type { Existing } from '../objects.ts'
 import type { ShownAnnotations } from '../output/schedule-text.ts'
 import type { Expectation } from '../service-states.ts'
 import type { PortAdvice } from '../waiting-starts.ts'
+import type { DeployAttempts } from './attempts.ts'
 import type { ImagePlan } from './build/image-mode.ts'
 import type { BuildFlags } from './flags/code-options.ts'
 import type { CurrentPin } from './plan/current-pin.ts'
@@ -50,6 +51,9 @@ export interface DeployOptions
   readonly push?: boolean
   /** A project's databases follow their tags too, and take a new build of the same sources. */
   readonly updateImages?: boolean
+  readonly rollbackOnFailure?: boolean
+  /** Set by `fnd deploy`, but not by the commands whose failures a rollback need not know of. */
+  readonly attempts?: DeployAttempts
   /** Report the changes without making them. */
   readonly isDry?: boolean
   /** By default, a service that does not run afterwards only gets a warning. */

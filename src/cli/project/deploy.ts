@@ -19,7 +19,7 @@ import type { Session } from '../session.ts'
 import { buildFn, type ProjectOptions } from './code.ts'
 import { inFieldWords } from './field-words.ts'
 import { type LeftBehind, listLeftBehind, renameWarnings, withRenameHint } from './left-behind.ts'
-import { loadProject, type Project, type ProjectFn } from './load.ts'
+import { findAppName, loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
 import { checkStage, recordStage } from './stage-check.ts'
 import { ownAppOf, stageKey, stageValueOf } from './stage-rule.ts'
@@ -31,7 +31,16 @@ export async function deployProjects(
   options: ProjectOptions,
 ) {
   const warn = (text: string) => session.terminal.note(text)
-  const projects = dirs.map(dir => loadProject(dir, options, warn))
+  const { attempts } = options
+  let projects: Project[]
+  try {
+    projects = dirs.map(dir => loadProject(dir, options, warn))
+  } catch (error) {
+    for (const dir of dirs) await attempts?.begin(findAppName(dir, options) ?? '')
+    throw error
+  }
+  for (const { name, fns, isWhole } of projects)
+    await attempts?.begin(name, isWhole ? undefined : fns.map(fn => options.name ?? fn.name))
   checkUse(projects, options)
   const reword = (text: string) => inFieldWords(text, session.host.argv)
   return withRewording(session, reword, () => deployLoaded(session, projects, options))

@@ -1,10 +1,12 @@
 /** Loads a project directory as one app with its functions, with the chosen stage applied. */
 
 import { basename, dirname, resolve } from 'node:path'
+import { parseDocument } from 'yaml'
 import { CliError } from '../../base/cli-error.ts'
 import { relativePath } from '../../bundler/platform.ts'
 import { defaultHostSetting, hostSetting, redirectWwwSetting } from '../../model/routing/hosts.ts'
 import { nameOf } from '../../model/routing/v1-route.ts'
+import { readTextFile } from '../env-file.ts'
 import { lostLetterWarnings } from '../flags/input-warnings.ts'
 import { type Reader, readDocument } from './document.ts'
 import { appFileAbove, filesHiddenBy, funcFilesIn } from './find.ts'
@@ -126,6 +128,25 @@ export function loadProject(
     listsFunctions: (services ?? functions) !== undefined,
     fns,
     isWhole,
+  }
+}
+
+/** The name of the app of a project that `loadProject` refuses, as far as it can be read. */
+export function findAppName(dir: string, { app, stage }: LoadOptions): string | undefined {
+  if (app !== undefined) return app
+  try {
+    const file = appFileAbove(dir)
+    const document = parseDocument(file ? readTextFile(file) : '', { schema: 'failsafe' })
+    const ofStage = stage && document.getIn(['stages', stage, 'name'])
+    if (ofStage && typeof ofStage === 'string') return ofStage
+    const ofDir =
+      document.errors.length === 0 && nameOf(basename(resolve(file ? dirname(file) : dir)))
+    const name = document.get('name') ?? ofDir
+    if (typeof name !== 'string') return undefined
+    return stage === undefined ? name : `${name}-${stage}`
+  } catch (error) {
+    if (error instanceof CliError) return undefined
+    throw error
   }
 }
 

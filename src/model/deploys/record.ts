@@ -33,6 +33,8 @@ export const isDeployMark = is.object({
   hasJobs: is.optional(is.boolean),
   /** Set for a rollback: the number of the deploy that it undoes. */
   undoes: is.optional(is.positive),
+  /** Set for a rollback that also undoes the failed deploys before that one, down to this number. */
+  undoesFrom: is.optional(is.positive),
 })
 
 export interface DeployRecord extends Omit<DeployMark, 'appName' | 'ageMs'> {
@@ -45,6 +47,8 @@ export interface DeployRecord extends Omit<DeployMark, 'appName' | 'ageMs'> {
    */
   readonly changed: readonly string[]
   readonly undoneBy?: number
+  /** Its client has reported a failure, or had reported nothing when the next deploy began. */
+  readonly hasFailed?: true | undefined
   /**
    * The record is kept only for its `files`. Later records are gone, so this deploy cannot be
    * undone.
@@ -88,19 +92,19 @@ export function findOwnRecord(
   return open.find(one => one === records[0] && one.author === author && one.atMs >= atMs - ageMs)
 }
 
-/** The newest deploy whose changes are still in effect. */
-export function lastEffectiveOf(records: readonly DeployRecord[]): DeployRecord | undefined {
-  return records.find(
-    one => one.changed.length > 0 && !one.undoneBy && !one.undoes && !one.isExpired,
-  )
+/** Whether the record is that of a deploy which a rollback can still undo. */
+export function isInEffect(record: DeployRecord): boolean {
+  return !record.undoneBy && !record.undoes && !record.isExpired
 }
 
-/**
- * The deploy that a rollback undoes. After a deploy that failed before it stored anything, that is
- * the failed one, so that `fnd deploy || fnd rollback` never takes back a good release.
- */
-export function rollbackTargetOf(records: readonly DeployRecord[]): DeployRecord | undefined {
-  return records[0]?.isAttempt ? records[0] : lastEffectiveOf(records)
+/** Also true while the deploy is still running. */
+export function hasFailed(record: DeployRecord): boolean {
+  return record.isAttempt === true || record.hasFailed === true
+}
+
+/** The newest deploy whose changes are still in effect. */
+export function lastEffectiveOf(records: readonly DeployRecord[]): DeployRecord | undefined {
+  return records.find(one => one.changed.length > 0 && isInEffect(one))
 }
 
 /** The later deploys that a rollback passes over, although their jobs may have changed data. */

@@ -1,6 +1,7 @@
 /** Every kind of row. Tables, commands and queries of the state are derived from this list. */
 
 import type { DamagePolicy } from './damage-policy.ts'
+import { deployAttempts } from './deploys/attempts.ts'
 import { deployRecords } from './deploys/records.ts'
 import { versionSecrets } from './deploys/version-secrets.ts'
 import type { CommandOf, Kind, Rule } from './kind.ts'
@@ -66,6 +67,7 @@ const kinds = [
   webhook,
   offsite,
   deployRecords,
+  deployAttempts,
   versionSecrets,
 ] as const satisfies readonly Kind[]
 

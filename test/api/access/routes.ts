@@ -75,6 +75,9 @@ export const samples: readonly Sample[] = [
   ['POST /fnd/v1/deploys/release', 'deploy app', { ...fn, app: '{app}' }],
   ['POST /fnd/v1/projects/release', 'deploy app', project],
   ['POST /fnd/v1/deploy-locks/{app}', 'deploy app'],
+  ['POST /fnd/v1/deploy-attempts/{app}', 'deploy app', {}],
+  ['DELETE /fnd/v1/deploy-attempts/{app}/unknown', 'deploy app'],
+  ['DELETE /fnd/v1/fns/{fn}/deploy-attempt', 'deploy app'],
   ['PUT /fnd/v1/deploy-locks/{app}/unknown', 'deploy app'],
   ['DELETE /fnd/v1/deploy-locks/{app}/unknown', 'deploy app'],
   // This also revokes the lock, for which later samples would wait.

@@ -183,6 +183,10 @@ class Model {
       case 'deploy-lock.acquire':
       case 'deploy-lock.release':
         throw new Error(`${given.type} is tested in test/api/access`)
+      case 'deploy-attempt.put':
+      case 'deploy-attempt.succeed':
+      case 'deploy-attempt.settle':
+        throw new Error(`${given.type} is tested in test/deploy/failures`)
       case 'join-token.create':
       case 'join-token.delete':
       case 'join-tokens.delete':

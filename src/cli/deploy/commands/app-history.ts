@@ -6,7 +6,7 @@ import {
   describeDeployFiles,
   describeDeployState,
 } from '../../../model/deploys/record-text.ts'
-import type { ProjectChange, WireRollback } from '../../../wire/deploys.ts'
+import type { ProjectChange, RollbackInput, WireRollback } from '../../../wire/deploys.ts'
 import type { WireApp } from '../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../wire/versions.ts'
 import { sendChange } from '../../changes.ts'
@@ -57,19 +57,49 @@ function rowOf(one: WireDeployRecord): string[] {
 }
 
 export async function rollBackApp(session: Session, app: WireApp): Promise<void> {
-  const { client, terminal } = session
-  const result = await withDeployLock(session, app.name, async () => {
-    const input = { app_id: app.id, body: { dry_run: true } }
-    const { deploy, changes, warnings } = await client
-      .read(await client.open(rollbackRoute, input))
-      .catch(explainOldServer(session))
-    const time = deploy.created_at.replace(/\.\d+/, '')
-    terminal.note(`undoing deploy ${deploy.number} of ${app.name}, by ${deploy.author} at ${time}`)
-    for (const change of changes) terminal.note(printable(describeChange(change)))
-    await confirmRollback(session, warnings)
-    return showStartsDuring(session, app.name, undo(session, app, deploy.number))
-  })
+  const result = await withDeployLock(session, app.name, () => planAndUndo(session, app, {}))
   await session.print(result, () => describeResult(session, app, result))
+}
+
+/** Undoes this deploy without the failed ones before it, and describes the result. */
+export async function undoAlone(session: Session, app: WireApp, deploy: number): Promise<string> {
+  const result = await planAndUndo(session, app, { deploy, alone: true })
+  return describeResult(session, app, { ...result, next: null })
+}
+
+async function planAndUndo(
+  session: Session,
+  app: WireApp,
+  wanted: RollbackInput,
+): Promise<WireRollback> {
+  const { client, terminal } = session
+  const input = { app_id: app.id, body: { ...wanted, dry_run: true } }
+  const plan = await client
+    .read(await client.open(rollbackRoute, input))
+    .catch(explainOldServer(session))
+  const { deploy, failed_tries: tries = [] } = plan
+  const body = { ...wanted, deploy: deploy.number }
+  if (deploy.number === 0) {
+    terminal.note(describeAttempt(app.name, deploy))
+    return client.read(await client.open(rollbackRoute, { app_id: app.id, body }))
+  }
+  const time = deploy.created_at.replace(/\.\d+/, '')
+  terminal.note(`undoing deploy ${deploy.number} of ${app.name}, by ${deploy.author} at ${time}`)
+  for (const { number } of tries) terminal.note(`  and deploy ${number}, which failed before it`)
+  for (const change of plan.changes) terminal.note(printable(describeChange(change)))
+  await confirmRollback(session, plan.warnings)
+  return showStartsDuring(session, app.name, undo(session, app, body))
+}
+
+export function describeAttempt(
+  name: string,
+  { author, created_at }: Pick<WireDeployRecord, 'author' | 'created_at'>,
+): string {
+  const time = created_at.replace(/\.\d+/, '')
+  return printable(
+    `a deploy of ${name}, by ${author} at ${time}, has failed or is still running; ` +
+      `what ${name} runs now comes from another deploy, so this rollback changes nothing`,
+  )
 }
 
 /** Prints the warnings. On a terminal, throws `CliError` unless the user accepts them. */
@@ -81,20 +111,21 @@ export async function confirmRollback(
   if (warnings.length > 0 && !flags.yes && isInteractive(terminal)) await requireWord('rollback')
 }
 
-async function undo(session: Session, app: WireApp, deploy: number): Promise<WireRollback> {
+async function undo(session: Session, app: WireApp, body: RollbackInput): Promise<WireRollback> {
   await using _ = await watchSyncedFiles(session, app.name)
-  const input = { app_id: app.id, body: { deploy } }
+  const input = { app_id: app.id, body }
   const { response, rollouts, changed } = await sendChange(session, rollbackRoute, input)
   const result = await session.client.read(response)
   // The note comes first, because the former code may not start until its data is back too.
-  session.terminal.note(describeData(app.name, result.deploy))
-  await noteFailedTries(session, app, deploy)
+  const undone = [result.deploy, ...(result.failed_tries ?? [])]
+  const restorable = undone.findLast(one => one.snapshots.length > 0)
+  session.terminal.note(describeData(app.name, restorable ?? result.deploy, undone.length))
+  await noteFailedTries(session, app, Math.min(...undone.map(one => one.number)))
   try {
     await followRollouts(session, rollouts)
     await checkServices(session, changed, 'running')
   } catch (error) {
-    const cure =
-      result.deploy.snapshots.length > 0 ? '; the restore of the volumes completes it' : ''
+    const cure = restorable ? '; the restore of the volumes completes it' : ''
     session.terminal.note(`the rollback is stored, so another one would go further back${cure}`)
     throw error
   }
@@ -102,8 +133,8 @@ async function undo(session: Session, app: WireApp, deploy: number): Promise<Wir
 }
 
 /**
- * Points to the snapshots from before the first failed try of a repeated deploy. The deploy's own
- * snapshots already contain what the failed tries did to the data.
+ * Points to the snapshots from before the failed tries that were not undone with `deploy`. The
+ * deploy's own snapshots already contain what those did to the data.
  */
 async function noteFailedTries(
   { client, terminal }: Session,
@@ -126,11 +157,11 @@ function describeChange({ action, name, details }: ProjectChange): string {
   return `  ${name}${verb}${details.length > 0 ? `: ${details.join(', ')}` : ''}`
 }
 
-function describeData(app: string, { number, snapshots }: WireDeployRecord): string {
+function describeData(app: string, { number, snapshots }: WireDeployRecord, count: number): string {
   const fact = 'a rollback leaves data as it is'
   if (snapshots.length === 0) return `${fact}, and deploy ${number} has no snapshots to go back to`
   return (
-    `${fact}; to take all volumes back to before that deploy: ` +
+    `${fact}; to take all volumes back to before ${count > 1 ? 'these deploys' : 'that deploy'}: ` +
     `fnd volumes restore ${shellWord(app)} --before-deploy ${number}`
   )
 }
@@ -140,7 +171,7 @@ function describeResult(
   { name }: WireApp,
   { deploy, changes, next }: WireRollback,
 ): string {
-  const subject = `deploy ${deploy.number} of ${name}`
+  const subject = `${deploy.number === 0 ? 'the unfinished deploy' : `deploy ${deploy.number}`} of ${name}`
   if (changes.some(({ action }) => action !== 'keep'))
     return `${flags.wait === false ? 'rolling' : 'rolled'} back ${subject}`
   const further = next === null ? '' : `; another rollback would undo deploy ${next}`

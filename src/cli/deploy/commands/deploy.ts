@@ -9,12 +9,14 @@ import { noWaitOption } from '../../flags/options.ts'
 import { findExisting } from '../../objects.ts'
 import { otherAppHint } from '../../server-errors.ts'
 import type { CliCommand, Session } from '../../session.ts'
+import { DeployAttempts } from '../attempts.ts'
 import { checkPathFlag } from '../flags/address-check.ts'
 import { addBuildOptions, addCodeOptions, refuseBuildFlags } from '../flags/code-options.ts'
 import { addHostOptions } from '../flags/hosts.ts'
 import { namesOf } from '../flags/names.ts'
 import { withServerChecks } from '../old-servers/features.ts'
 import { warnOfCertificates } from '../report/certificates.ts'
+import { checkRollbackOnFailure } from '../rollback-on-failure.ts'
 import type { DeployOptions } from '../types.ts'
 import type { Sources } from '../watch.ts'
 import { percentage } from './versions.ts'
@@ -59,6 +61,7 @@ export function addDeploy(program: CliCommand): void {
     .option('--push', 'push the images that a project builds')
     .option('--update-images', 'also give databases the newest image of their tag or build')
     .option('--force', 'deploy to an app that was deployed from another stage')
+    .option('--rollback-on-failure', 'if the deploy fails, undo what it has changed')
     .addOption(noWaitOption())
     .option(...yesOption)
   addFnOptions(addProjectOptions(command))
@@ -135,12 +138,20 @@ async function deployAny(
   more: readonly string[],
   flags: DeployOptions,
 ): Promise<void> {
-  const options: DeployOptions = { ...flags, expectation: 'running' }
-  const files = composeFilesAmong(path, more)
-  if (files === undefined) await checkWithoutCompose(session, 'deploy', path, options)
-  const deploy = files
-    ? () => deployComposeOnce(session, files, options)
-    : (await prepareDeploy(session, path, options)).deploy
+  const attempts = new DeployAttempts(session, flags)
+  const options: DeployOptions = { ...flags, expectation: 'running', attempts }
+  const once = await attempts.watch(async (): Promise<PreparedDeploy['deploy']> => {
+    checkRollbackOnFailure(session, options)
+    const files = composeFilesAmong(path, more)
+    if (files !== undefined) return () => deployComposeOnce(session, files, options)
+    await checkWithoutCompose(session, 'deploy', path, options)
+    return (await prepareDeploy(session, path, options)).deploy
+  })
+  const deploy: typeof once = async (...args) => {
+    const sources = await attempts.watch(() => once(...args))
+    await attempts.end()
+    return sources
+  }
   if (options.watch !== true) {
     await deploy()
     return
@@ -183,7 +194,14 @@ export async function prepareDeploy(
     throw new CliError('usage', 'a host name needs a trigger', { hint: 'leave out --no-trigger' })
   }
   const dirs = await projectsToDeploy(path, options)
-  if (dirs.length === 0) checkSingleUse(path, options)
+  const beginSingle = async (): Promise<void> => {
+    const { app, name } = namesOf(path ?? '.', options)
+    await options.attempts?.begin(app, [name])
+  }
+  if (dirs.length === 0) {
+    checkSingleUse(path, options)
+    await beginSingle()
+  }
   const source = options.image === undefined ? (path ?? '.') : undefined
   if (source !== undefined && dirs.length === 0) {
     const { unreadProtectionWarnings } = await import('../../project/unread.ts')
@@ -207,6 +225,7 @@ export async function prepareDeploy(
     session.client.deployStartedMs = startsMs.pop() ?? performance.now()
     session.client.commit = commits.pop() ?? (await gitCommitOf(source, session.host.env))
     if (dirs.length === 0) {
+      await beginSingle()
       const { deploySingle } = await import('../single.ts')
       const { functions, fns } = await deploySingle(
         session,

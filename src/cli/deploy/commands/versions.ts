@@ -15,12 +15,13 @@ import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import type { ShownAnnotations } from '../../output/schedule-text.ts'
 import { formatTable } from '../../output/table.ts'
+import { isUnknownRoute } from '../../provenance.ts'
 import { findRollout } from '../../rollouts.ts'
 import { checkServices, type Expectation } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { checkStillCurrent } from '../commit/superseded.ts'
 import { watchSyncedFiles } from '../report/synced-files.ts'
-import { confirmRollback, listDeploys, rollBackApp } from './app-history.ts'
+import { confirmRollback, describeAttempt, listDeploys, rollBackApp } from './app-history.ts'
 import { findAppOrFn } from './app-or-fn.ts'
 
 const targetHelp = 'a whole app, or one service or function as app/name'
@@ -71,6 +72,7 @@ export function addVersions(program: CliCommand): void {
           hint: `an app goes back one deploy at a time: fnd rollback ${shellWord(path)}`,
         })
       const history = await historyOf(session, { app, fn })
+      if (given === undefined && (await stopsAtAttempt(session, history))) return
       const version = typeof given === 'string' ? newestWith(history, given) : given
       await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 }, 'running')
     })
@@ -129,6 +131,24 @@ async function historyOf(
   const path = `${app.name}/${fn.name}`
   const response = await client.request('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.id })
   return { path, fnId: fn.id, annotations: fn.annotations ?? {}, versions: response.items }
+}
+
+/** After a deploy that failed without changing the function, a rollback would undo a good one. */
+async function stopsAtAttempt(
+  session: Session,
+  { path, fnId, versions }: History,
+): Promise<boolean> {
+  const { attempt } = await session.client
+    .request('DELETE /fnd/v1/fns/:fn_id/deploy-attempt', { fn_id: fnId })
+    .catch(error => (isUnknownRoute(error) ? { attempt: null } : Promise.reject(error)))
+  if (attempt === null || attempt.changed) return false
+  session.terminal.note(describeAttempt(path, attempt))
+  await session.print(
+    versions.filter(one => one.percent > 0),
+    () =>
+      `the unfinished deploy of ${path} has left nothing to undo; another rollback would go back`,
+  )
+  return true
 }
 
 function rollbackTarget({ path, versions }: History): number {

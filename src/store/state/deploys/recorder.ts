@@ -7,6 +7,7 @@ import {
   type DeployMark,
   type DeployRecord,
   findOwnRecord,
+  isInEffect,
   type RecordedFn,
 } from '../../../model/deploys/record.ts'
 import type { App, Trigger } from '../../../model/objects.ts'
@@ -21,6 +22,7 @@ import { findTrigger } from '../kinds/triggers.ts'
 import { findUntriedVersion } from '../kinds/untried-versions.ts'
 import { currentOf, versionsOf } from '../kinds/versions.ts'
 import { number, type Tx, text } from '../rows.ts'
+import { dropEarlierAttempts } from './attempts.ts'
 import {
   dropOldRecords,
   expireRecords,
@@ -68,9 +70,10 @@ export function prepareDeployRecord(tx: Tx, command: Command): (() => void) | un
     if (record === undefined && command.type !== 'deploy.record') return
     const stored = record ?? newRecord(tx, appId, mark, [])
     putRecord(tx, appId, stored)
-    if (mark.undoes === undefined)
+    if (mark.undoes === undefined) {
       putChanges(tx, recordIdOf(appId, stored.number), changes, secrets)
-    else markUndone(tx, appId, stored)
+      dropEarlierAttempts(tx, appId, mark, stored.changed)
+    } else markUndone(tx, appId, stored)
     dropOldRecords(tx, appId)
   }
 }
@@ -221,9 +224,12 @@ function withSecretIds(tx: Tx, recorded: RecordedFn): RecordedFn {
 
 /** A deploy is undone only once, so what its rollback needed is deleted. */
 function markUndone(tx: Tx, appId: string, rollback: DeployRecord): void {
-  const undone = recordsOf(tx, appId).find(one => one.number === rollback.undoes)
-  if (undone === undefined) return
-  putRecord(tx, appId, { ...undone, undoneBy: rollback.number })
-  for (const table of ['deploy_changes', 'deploy_secrets'])
-    tx.run(`DELETE FROM ${table} WHERE record_id = ?`, recordIdOf(appId, undone.number))
+  const { undoes = 0, undoesFrom = undoes } = rollback
+  const isUndone = (one: DeployRecord): boolean =>
+    one.number === undoes || (one.number >= undoesFrom && one.number < undoes && isInEffect(one))
+  for (const undone of recordsOf(tx, appId).filter(isUndone)) {
+    putRecord(tx, appId, { ...undone, undoneBy: rollback.number })
+    for (const table of ['deploy_changes', 'deploy_secrets'])
+      tx.run(`DELETE FROM ${table} WHERE record_id = ?`, recordIdOf(appId, undone.number))
+  }
 }

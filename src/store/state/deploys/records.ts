@@ -1,18 +1,22 @@
 /** The rows of deploy records. `recorder.ts` writes them while a deploy's commands are applied. */
 
+import { deployAttemptsSince } from '../../../model/deploys/attempts.ts'
 import {
   type DeployChanges,
   type DeployRecord,
   deployRecordsSince,
+  hasFailed,
+  isInEffect,
   lastEffectiveOf,
 } from '../../../model/deploys/record.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { done, rule } from '../kind.ts'
 import { type Secret, secretFrom } from '../kinds/secrets.ts'
-import { type Rows, type Tx, text } from '../rows.ts'
+import { clusterVersionOf, type Rows, type Tx, text } from '../rows.ts'
 
-// This constant decides what applying a command does: changing it needs a new command version.
+// These constants decide what applying a command does: a change needs a new command version.
 const recordsKept = 10
+const failuresKept = 50
 
 /**
  * `deploy_changes` has each object as it was before and after the deploy. Its `image` is set only
@@ -89,10 +93,31 @@ export function putRecord(tx: Tx, appId: string, record: DeployRecord): void {
 export function dropOldRecords(tx: Tx, appId: string): void {
   const all = recordsOf(tx, appId)
   const withFiles = all.find(one => one.files !== undefined)
-  for (const record of all.slice(recordsKept).filter(one => one !== lastEffectiveOf(all))) {
+  const spared = clusterVersionOf(tx) < deployAttemptsSince ? [] : keptDespiteFailures(all)
+  const isDropped = (one: DeployRecord) => one !== lastEffectiveOf(all) && !spared.includes(one)
+  for (const record of all.slice(recordsKept).filter(isDropped)) {
     tx.run('DELETE FROM deploy_records WHERE id = ?', recordIdOf(appId, record.number))
     if (record === withFiles) putRecord(tx, appId, { ...record, isExpired: true })
   }
+}
+
+/**
+ * Failed deploys and their rollbacks do not count towards the limit, so that a run of failures
+ * pushes out no good deploy. A failed one is kept while it has something to undo or to restore.
+ */
+function keptDespiteFailures(all: readonly DeployRecord[]): DeployRecord[] {
+  const isCounted = (record: DeployRecord): boolean => {
+    const deploy = record.undoes ? all.find(one => one.number === record.undoes) : record
+    return deploy !== undefined && !hasFailed(deploy)
+  }
+  const counted = all.filter(isCounted).slice(0, recordsKept)
+  const oldest = counted[recordsKept - 1]?.number ?? 0
+  const failed = all
+    .filter(one => one.number > oldest && hasFailed(one) && isInEffect(one))
+    .filter(one => one.changed.length > 0 || one.snapshots?.length)
+  // A record that is older than a dropped one could not be undone correctly.
+  const dropped = failed[failuresKept]?.number ?? 0
+  return [...counted, ...failed].filter(one => one.number > dropped)
 }
 
 /** Leaves nothing to undo or restore, but the next deploy must still notice a forgotten file. */
@@ -101,5 +126,5 @@ export function expireRecords(tx: Tx, appId: string): void {
   tx.run('DELETE FROM deploy_records WHERE app_id = ?', appId)
   if (withFiles === undefined) return
   const { isAttempt: _attempt, snapshots: _snapshots, undoneBy: _undoneBy, ...kept } = withFiles
-  putRecord(tx, appId, { ...kept, isExpired: true })
+  putRecord(tx, appId, { ...kept, hasFailed: undefined, isExpired: true })
 }

@@ -1,0 +1,69 @@
+/** Reads from the state which deploys a rollback concerns. */
+
+import {
+  type DeployAttempt,
+  type IsUnserved,
+  rollbackTargetsOf,
+  withFailedTries,
+} from '../../model/deploys/attempts.ts'
+import { hasNewVersion } from '../../model/deploys/combine.ts'
+import {
+  type DeployRecord,
+  hasFailed,
+  isInEffect,
+  type RecordedChange,
+  type RecordedFn,
+} from '../../model/deploys/record.ts'
+import type { Fn } from '../../model/objects.ts'
+import type { Reads } from '../../store/state/state.ts'
+
+/** Newest first. */
+export function readRollbackTargets(
+  state: Reads,
+  appId: string,
+  attempt: DeployAttempt | undefined,
+): DeployRecord[] {
+  return rollbackTargetsOf(state.deployRecords(appId), attempt, unservedIn(state, appId))
+}
+
+export function readWithFailedTries(
+  state: Reads,
+  appId: string,
+  last: DeployRecord,
+): DeployRecord[] {
+  return withFailedTries(state.deployRecords(appId), last, unservedIn(state, appId))
+}
+
+/** Whether the function's latest change comes from this attempt, or from its failed tries. */
+export function isChangedBy(state: Reads, { appId, name }: Fn, { id }: DeployAttempt): boolean {
+  const records = state.deployRecords(appId).filter(isInEffect)
+  const own = records.find(one => one.id === id)
+  const latest = records.find(one => one.changed.includes(name))
+  if (own === undefined) return false
+  return readWithFailedTries(state, appId, own).some(one => one.number === latest?.number)
+}
+
+/** Whether a deploy that follows now is the repeat of a failed one. */
+export function hasLastFailed(state: Reads, appId: string): boolean {
+  const last = state.deployRecords(appId).find(isInEffect)
+  if (last === undefined) return false
+  // The repeat has begun a failed rollout again, so it is running by now.
+  const isRollingOut = ({ after }: RecordedChange<RecordedFn>) =>
+    after && state.rollout(after.fn.id)
+  return hasFailed(last) || state.deployChanges(appId, last.number).fns.some(isRollingOut)
+}
+
+/** This needs no report of a client, so it also works for the records of older releases. */
+function unservedIn(state: Reads, appId: string): IsUnserved {
+  const fnsOf = ({ number }: DeployRecord) => state.deployChanges(appId, number).fns
+  return (record, later) => {
+    const found = later.toReversed().flatMap(fnsOf)
+    return fnsOf(record).some(({ before, after }) => {
+      if (!before || !after || !hasNewVersion(before, after)) return false
+      const next = found.find(one => one.before?.fn.id === after.fn.id)?.before
+      if (next) return next.version === after.version && next.servedVersion !== next.version
+      const { failure, previous } = state.rollout(after.fn.id) ?? {}
+      return failure !== undefined && previous?.version === before.servedVersion
+    })
+  }
+}

@@ -1,0 +1,118 @@
+/**
+ * Tells the server when a deploy begins and how it ends, so that a rollback after any failure
+ * leaves the last good release alone. The beginning is reported ahead, because a command that is
+ * killed can report nothing.
+ */
+
+import { CliError } from '../../base/cli-error.ts'
+import { isUnknownRoute } from '../provenance.ts'
+import { hasCode } from '../server-errors.ts'
+import type { Session } from '../session.ts'
+
+/** A report must not hold up the deploy, or its error, for long. */
+const reportTimeoutMs = 5000
+
+interface Attempt {
+  /** Undefined if any function of the app may be concerned. */
+  readonly functions: string[] | undefined
+  /** Undefined if the server has not taken the report. */
+  id?: string
+  /** Why the server has not taken the report, if the user should know. */
+  problem?: string | undefined
+}
+
+export class DeployAttempts {
+  readonly #session: Session
+  readonly #flags: { readonly app?: string; readonly name?: string }
+  /** By the name of the app. */
+  readonly #open = new Map<string, Attempt>()
+
+  constructor(session: Session, flags: { readonly app?: string; readonly name?: string }) {
+    this.#session = session
+    this.#flags = flags
+  }
+
+  /** Call this as soon as the app is known. A repeated call does nothing. */
+  async begin(app: string, functions?: readonly string[]): Promise<void> {
+    if (app === '' || this.#open.has(app)) return
+    const attempt: Attempt = { functions: functions && [...functions] }
+    this.#open.set(app, attempt)
+    await this.#report(app, attempt)
+  }
+
+  /** The ID that the deploy's lock must have, which connects the attempt with its record. */
+  idOf(app: string): string | undefined {
+    return this.#open.get(app)?.id
+  }
+
+  /** Reports the failure of `work` for all apps that have begun, and passes its error on. */
+  async watch<T>(work: () => Promise<T>): Promise<T> {
+    try {
+      return await work()
+    } catch (error) {
+      const { app, name } = this.#flags
+      if (this.#open.size === 0 && app)
+        this.#open.set(app, { functions: name === undefined ? undefined : [name] })
+      await Promise.all(Array.from(this.#open, entry => this.#fail(...entry)))
+      this.#open.clear()
+      throw error
+    }
+  }
+
+  /** Ends the attempts of all apps, or of one, so that the next rollback does not stop at them. */
+  async end(apps = [...this.#open.keys()]): Promise<void> {
+    const { client, terminal } = this.#session
+    for (const app of apps) {
+      const id = this.idOf(app)
+      this.#open.delete(app)
+      if (id === undefined) continue
+      const problem = await problemOf(async signal =>
+        client.read(
+          await client.open('DELETE /fnd/v1/deploy-attempts/:app/:id', { app, id, signal }),
+        ),
+      )
+      if (problem !== undefined)
+        terminal.note(`warning: ${app} may list this deploy as failed: ${problem.message}`)
+    }
+  }
+
+  async #fail(app: string, attempt: Attempt): Promise<void> {
+    await this.#report(app, attempt)
+    if (attempt.id !== undefined || attempt.problem === undefined) return
+    this.#session.terminal.note(
+      `warning: this failure is not recorded, so a rollback of ${app} may undo the deploy ` +
+        `before it: ${attempt.problem}`,
+    )
+  }
+
+  async #report(app: string, attempt: Attempt): Promise<void> {
+    const body = { id: attempt.id, functions: attempt.functions }
+    const problem = await problemOf(async signal => {
+      const { client } = this.#session
+      const input = { app, body, signal }
+      const response = await client.open('POST /fnd/v1/deploy-attempts/:app', input)
+      attempt.id = (await client.read(response)).id
+    })
+    attempt.problem = problem && !isExpected(problem) ? problem.message : undefined
+  }
+}
+
+async function problemOf(
+  send: (signal: AbortSignal) => Promise<unknown>,
+): Promise<CliError | undefined> {
+  const signal = AbortSignal.timeout(reportTimeoutMs)
+  try {
+    await send(signal)
+    return undefined
+  } catch (error) {
+    if (error instanceof CliError) return error
+    if (!signal.aborted) throw error
+    return new CliError('failed', 'the server did not respond in time')
+  }
+}
+
+/** An older server keeps no attempts. With the other problems, a rollback would fail as well. */
+function isExpected(problem: CliError): boolean {
+  const isOlder = isUnknownRoute(problem) || hasCode(problem, 'upgrade-pending')
+  return isOlder || problem.reason !== 'failed'
+}

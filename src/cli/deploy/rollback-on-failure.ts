@@ -1,0 +1,50 @@
+/** `fnd deploy --rollback-on-failure`. */
+
+import { CliError } from '../../base/cli-error.ts'
+import { findApp } from '../objects.ts'
+import { printable } from '../output/terminal-text.ts'
+import { Session } from '../session.ts'
+import { undoAlone } from './commands/app-history.ts'
+import type { DeployOptions } from './types.ts'
+
+export function checkRollbackOnFailure({ flags }: Session, options: DeployOptions): void {
+  const other = flags.wait === false ? '--no-wait' : options.watch && '--watch'
+  if (options.rollbackOnFailure && other)
+    throw new CliError('usage', `--rollback-on-failure cannot be combined with ${other}`, {
+      hint: 'it is for a pipeline that waits for the result of one deploy',
+    })
+}
+
+/**
+ * Undoes what the failed deploy has stored. The caller must still hold the deploy lock. A failure
+ * is only printed, because the command ends with the deploy's own error.
+ */
+export async function rollBackOwnDeploy(given: Session, name: string): Promise<void> {
+  const session = new Session(given.host, { ...given.flags, yes: true, check: true })
+  const { client, terminal } = session
+  client.deployId = given.client.deployId
+  client.commit = given.client.commit
+  if (client.deployId === undefined) {
+    terminal.note(
+      `warning: nothing is rolled back, because the deploy of ${name} ran without a lock; ` +
+        'the server may be older than 0.8.0',
+    )
+    return
+  }
+  try {
+    const app = await findApp(client, name)
+    const records =
+      app && (await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }))
+    const own = records?.items.find(one => one.is_own)
+    if (app === undefined || own === undefined) terminal.note(unchangedText(name))
+    else terminal.note(await undoAlone(session, app, own.number))
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    const lines = [`warning: the rollback of ${name} has failed: ${error.message}`, error.hint]
+    terminal.note(lines.filter(Boolean).join('\n').split('\n').map(printable).join('\n'))
+  }
+}
+
+function unchangedText(app: string): string {
+  return `this deploy has not changed ${app}, so there is nothing to roll back`
+}
