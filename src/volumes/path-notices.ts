@@ -28,6 +28,14 @@ export function fileNotices(added: readonly string[]): Notice[] {
     )
 }
 
+/** A rollback unmounts a volume only in passing, so this does not offer to delete its files. */
+export function afterRollbackText(volume: string, path: string): string {
+  return (
+    `its files stay in the volume ${volume}, and come back with the next deploy that mounts it; ` +
+    `to copy them out: fnd volumes cp ${shellWord(`${volume}:${path}`)} <dir>`
+  )
+}
+
 /**
  * The notice for a path that a change removes. `paths` are the volume's paths after the change, or
  * undefined if the change deletes the function.
@@ -36,8 +44,15 @@ export function removalNotice(
   name: string,
   path: string,
   paths: readonly string[] | undefined,
+  isRollback = false,
 ): Notice {
   const deletion = `to delete it: fnd volumes rm ${shellWord(name)} ${shellWord(path)}`
+  const outer = paths?.find(one => isWithin(path, one))
+  if (isRollback && outer === undefined)
+    return notice(
+      'volume-path-removed',
+      `note: ${path} of ${name} is no longer mounted; ${afterRollbackText(name, path)}`,
+    )
   if (paths === undefined)
     return notice(
       'volume-path-removed',
@@ -45,7 +60,6 @@ export function removalNotice(
         `that name; to copy it out: fnd volumes cp ${shellWord(`${name}:${path}`)} <dir>; ` +
         deletion,
     )
-  const outer = paths.find(one => isWithin(path, one))
   if (outer !== undefined)
     return notice(
       'volume-path-removed',

@@ -185,7 +185,7 @@ const restartBody = wireObject(
 const attemptBody = wireObject(
   {
     id: t.Optional(t.String({ maxLength: 64, description: 'Set to report that it has failed.' })),
-    functions: t.Optional(
+    fns: t.Optional(
       t.Array(t.String(), { description: 'The names of the deployed functions (default: all).' }),
     ),
   },

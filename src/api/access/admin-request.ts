@@ -68,7 +68,7 @@ export interface Rules {
   /** Returns the notices for the change's author, and the steps that must be added to it. */
   review(
     all: readonly Transition[],
-    author: Pick<AdminRequest, 'asksFirst' | 'sees'>,
+    author: Pick<AdminRequest, 'asksFirst' | 'sees' | 'deployMark'>,
   ): Promise<[Notice[], ObjectCommand[]]>
   /** One notice for each database that the change restarts. */
   restartsOf(all: readonly Transition[]): Notice[]

@@ -16,7 +16,7 @@ export function deployAttemptsApi(deps: Deps): RouteHandlers {
   }
   return {
     'POST /fnd/v1/deploy-attempts/:app': async ({ params, body, request }) => {
-      const { id = ids.next(), functions: fns } = body
+      const { id = ids.next(), fns } = body
       const appId = await findAppId(params.app)
       const adminRequest = guard.adminRequestOf(request)
       const author = adminRequest.identity.name

@@ -77,7 +77,8 @@ export function rulesWith(
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
       const notices: Notice[] = []
-      for (const rule of rules) for (const one of all) notices.push(...rule(one, facts))
+      const own = { ...facts, undoesDeploy: author.deployMark?.undoes !== undefined }
+      for (const rule of rules) for (const one of all) notices.push(...rule(one, own))
       for (const one of all) notices.push(...allowedApps(one, facts, author))
       await checkPortClaims(all, ports, author)
       const fns = all.flatMap(one => one.fns)

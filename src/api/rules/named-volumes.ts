@@ -20,7 +20,8 @@ import type { Command } from '../../store/state/commands.ts'
 import { mapSteps, stepsIn } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { FnChange, Transition } from '../../store/state/transition.ts'
-import { type Facts, forWrittenFns, isWritten, type Rule } from './rule.ts'
+import { afterRollbackText } from '../../volumes/path-notices.ts'
+import { type Facts, forWrittenFns, isRollback, isWritten, type Rule } from './rule.ts'
 
 /** Adds each service's layout to the step that writes it. Throws `FndError` if there is none. */
 export function withVolumeLayouts(
@@ -84,8 +85,9 @@ export function replacedVolumes({ fns }: Transition): Notice[] {
   })
 }
 
-export const changedMounts: Rule = ({ fns, after: app }) =>
-  fns.flatMap(({ before, after }) => {
+export const changedMounts: Rule = ({ fns, after: app }, { undoesDeploy }) =>
+  fns.flatMap(change => {
+    const { before, after } = change
     const old = volumeSettings(before?.fn.annotations)
     const { mounts } = volumeSettings(after?.fn.annotations)
     const notices: Notice[] = []
@@ -108,9 +110,13 @@ export const changedMounts: Rule = ({ fns, after: app }) =>
         )
       })
       if (before === undefined || isMounted) continue
-      const message =
-        `note: ${before.fn.name} no longer mounts ${name}, whose data is kept for any service ` +
-        `that mounts that name; to delete it: fnd volumes rm ${shellWord(volumeNameOf(before))} ${name}`
+      const volume = volumeNameOf(before)
+      const fate =
+        undoesDeploy || isRollback(change)
+          ? `; ${afterRollbackText(volume, name)}`
+          : ', whose data is kept for any service that mounts that name; ' +
+            `to delete it: fnd volumes rm ${shellWord(volume)} ${name}`
+      const message = `note: ${before.fn.name} no longer mounts ${name}${fate}`
       notices.push(notice('volume-path-removed', message))
     }
     return notices

@@ -12,6 +12,8 @@ export interface Facts extends Pick<EnvironmentDeps, 'bundles'> {
   readonly state: Pick<Reads, 'apps' | 'hasDeletedFn' | 'nodes' | 'triggers' | 'volumes'> &
     Pick<Reads, 'previousSecrets' | 'redisApp' | 'restarts'>
   readonly secrets: Pick<SecretBox, 'open'>
+  /** The change is the rollback of an app, which may also remove functions. */
+  readonly undoesDeploy?: boolean
   /** In the sandbox, what a service writes is in memory. */
   readonly isSandboxed: () => boolean
   /** Asks each connected node for its version of Node, which is undefined if it has none. */

@@ -10,18 +10,22 @@ import { usesNamedVolumes, volumeNameOf, volumeSettings } from '../../model/volu
 import type { FnState } from '../../store/state/transition.ts'
 import { fileNotices, removalNotice } from '../../volumes/path-notices.ts'
 import { sizeText } from '../../volumes/texts.ts'
-import { forWrittenFns, type Rule } from './rule.ts'
+import { forWrittenFns, isRollback, type Rule } from './rule.ts'
 
 function pathsOf(state: FnState | undefined): readonly string[] {
   return volumeSettings(state?.fn.annotations).paths
 }
 
-export const removedPaths: Rule = ({ fns }) =>
-  fns.flatMap(({ before, after }) => {
+export const removedPaths: Rule = ({ fns }, { undoesDeploy }) =>
+  fns.flatMap(change => {
+    const { before, after } = change
     if (before === undefined) return []
+    const isUndone = undoesDeploy || isRollback(change)
     const named = volumeSettings(after?.fn.annotations).mounts.map(({ dir }) => dir)
     const removed = pathsOf(before).filter(path => ![...pathsOf(after), ...named].includes(path))
-    return removed.map(path => removalNotice(volumeNameOf(before), path, after && pathsOf(after)))
+    return removed.map(path =>
+      removalNotice(volumeNameOf(before), path, after && pathsOf(after), isUndone),
+    )
   })
 
 export const addedPaths: Rule = forWrittenFns(({ before, after }) => {

@@ -5,6 +5,7 @@ import { functionSettings } from '../../model/function-settings.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
 import { commonCommandVersion } from '../deploy/old-servers/features.ts'
 import { deploy } from '../deploy/pipeline.ts'
+import { planRepeatably } from '../deploy/plan/replan.ts'
 import { warnOfCertificates } from '../deploy/report/certificates.ts'
 import type { Target } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
@@ -50,31 +51,31 @@ export async function deployCompose(
   for (const path of unreadOverridesOf(paths))
     terminal.note(printable(`${path} is not read; to merge it, name it as well`))
   const stack = stackOf(session, paths, flags)
-  await options.attempts?.begin(stack.name)
+  await options.deployAttempts?.begin(stack.name)
   const version = await commonCommandVersion(client)
   if (version < functionSettings.service.opensAnyPort.since)
     throw tooOldError(client.url, 'for Compose files')
-  const deployed = await fetchDeployment(client, stack.name, version)
-  const translated = await translate(session, stack, deployed)
-  const refusal = refusalOf(stack)
-  for (const note of stack.reading.notes)
-    if (refusal === undefined || note.startsWith('warning:')) terminal.note(printable(note))
-  const given = selectionOf(stack, paths)
-  // A missing file may be the reason for a refusal.
-  const lacksFiles = await warnOfMissingFiles(session, stack, given, flags)
-  if (refusal !== undefined) throw refusal
-  const project = lacksFiles
-    ? await confirmMissingFiles(session, translated, deployed, flags)
-    : translated
-  // Recording too few files would let the same mistake pass the next time.
-  const selection = lacksFiles && !flags.prune ? undefined : given
   const reword = (text: string): string => inComposeWords(text, host.argv)
-  const { fns, ...result } = await withRewording(session, reword, () =>
-    deployProject(session, { stack, project, selection }, deployed, options),
-  ).catch(async error => {
-    if (!options.isDry) await notePublicAfter(error, session, project)
+  const removals: Removals = { queues: [], left_behind: [] }
+  const given = { stack, selection: selectionOf(stack, paths), version }
+  const shown = new Set<string>()
+  let plan!: ComposePlan
+  const target = await planRepeatably(session, stack.name, async () => {
+    const guarded = await guardProject(session, given, flags, shown)
+    plan = await withRewording(session, reword, () => planOf(session, guarded, options, removals))
+    return plan.target
+  })
+  const { fns, ...result } = await withRewording(session, reword, async () => {
+    const { changes, ...rest } = await deploy(session, [target], { ...options, prune: true })
+    const all = { ...rest, changes: [...changes, ...plan.kept] }
+    // The list of what is public takes the place of the addresses.
+    await plan.report?.({ ...all, functions: [] })
+    return { ...all, ...removals }
+  }).catch(async error => {
+    if (!options.isDry) await notePublicAfter(error, session, plan.project)
     throw error
   })
+  const { project } = plan
   await warnOfCertificates(session, result.functions, reword)
   const exposure = options.isDry ? undefined : await fetchExposure(client, project.name)
   for (const line of adviseOnClosedPorts(stack, project, exposure)) terminal.note(printable(line))
@@ -90,6 +91,31 @@ export async function deployCompose(
   }
   const sources = [{ inputs: [...stack.reading.inputs], files: [] }, ...fns.map(one => one.sources)]
   return { ...result, sources }
+}
+
+/** Applies the guards that read the app's history. `shown` has the notes of an earlier call. */
+async function guardProject(
+  session: Session,
+  { stack, selection, version }: { stack: Stack; selection: Selection; version: number },
+  flags: ProjectOptions,
+  shown: Set<string>,
+): Promise<ComposeProject> {
+  const deployed = await fetchDeployment(session.client, stack.name, version)
+  const translated = await translate(session, stack, deployed)
+  const refusal = refusalOf(stack)
+  for (const note of stack.reading.notes) {
+    if (!shown.has(note) && (refusal === undefined || note.startsWith('warning:')))
+      session.terminal.note(printable(note))
+    shown.add(note)
+  }
+  // A missing file may be the reason for a refusal.
+  const lacksFiles = await warnOfMissingFiles(session, stack, selection, flags)
+  if (refusal !== undefined) throw refusal
+  const project = lacksFiles
+    ? await confirmMissingFiles(session, translated, deployed, flags)
+    : translated
+  // Recording too few files would let the same mistake pass the next time.
+  return { stack, project, deployed, selection: lacksFiles && !flags.prune ? undefined : selection }
 }
 
 /** Adds to the stack's notes and refusals. */
@@ -149,23 +175,30 @@ async function notePublicAfter(
 interface ComposeProject {
   readonly stack: Stack
   readonly project: Project
+  readonly deployed: Deployment
   /** The files and profiles to record with the deploy; undefined to record none. */
   readonly selection: Selection | undefined
+}
+
+interface ComposePlan extends Pick<Target, 'report'> {
+  readonly project: Project
+  readonly target: Target
+  /** The stored services that the files lack, and that stay. */
+  readonly kept: readonly ProjectChange[]
 }
 
 /**
  * The files say everything about their services, so these services are always pruned: one whose
  * `ports` are gone must lose its address. Only `--prune` extends that to the rest of the app.
  */
-async function deployProject(
+async function planOf(
   session: Session,
-  { stack, project, selection }: ComposeProject,
-  { fns: stored }: Deployment,
+  { stack, project, selection, deployed: { fns: stored } }: ComposeProject,
   flags: ProjectOptions,
-) {
+  removals: Removals,
+): Promise<ComposePlan> {
   const isWhole = flags.prune === true
   const options = { ...flags, prune: true }
-  const removals: Removals = { queues: [], left_behind: [] }
   const own = await targetOf(session, { ...project, isWhole }, options, removals)
   if (!isWhole) for (const text of renameWarnings(stored, project.fns)) session.terminal.note(text)
   const orphans = stored
@@ -183,11 +216,7 @@ async function deployProject(
     explain: error => withRenameHint(error, orphans),
     report: async () => undefined,
   }
-  const { changes, ...rest } = await deploy(session, [target], options)
-  const result = { ...rest, changes: [...changes, ...kept] }
-  // The list of what is public takes the place of the addresses.
-  await own.report?.({ ...result, functions: [] })
-  return { ...result, ...removals }
+  return { project, target, kept, ...(own.report && { report: own.report }) }
 }
 
 const foreignFlags = anyOf(`

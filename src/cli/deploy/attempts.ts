@@ -86,7 +86,7 @@ export class DeployAttempts {
   }
 
   async #report(app: string, attempt: Attempt): Promise<void> {
-    const body = { id: attempt.id, functions: attempt.functions }
+    const body = { id: attempt.id, fns: attempt.functions }
     const problem = await problemOf(async signal => {
       const { client } = this.#session
       const input = { app, body, signal }

@@ -13,6 +13,7 @@ import { afterReleaseCommands } from './commit/release-command.ts'
 import { checkStillDeployed } from './commit/superseded.ts'
 import { Unblocker } from './commit/unblock.ts'
 import { withDeployLock } from './lock.ts'
+import { replanIfChanged } from './plan/replan.ts'
 import { planRequests } from './plan/requests.ts'
 import { withStoredNow } from './plan/reread.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
@@ -41,12 +42,12 @@ export async function deploy(
   for (const [target, fns] of uploaded)
     for (const fn of target.fns) fns.push(await buildAndUpload(session, target, fn, options))
   const results: DeployResult[] = []
-  for (const [target, fns] of uploaded) {
-    const result = await storeUnderLock(session, target, fns, options).catch(error => {
+  for (const [first, fns] of uploaded) {
+    const [target, result] = await storeUnderLock(session, first, fns, options).catch(error => {
       if (options.rollbackOnFailure)
         for (const { app } of targets.slice(0, results.length))
           session.terminal.note(`${app.name} was deployed before the failure, and stays so`)
-      throw error instanceof CliError ? (target.explain?.(error) ?? error) : error
+      throw error instanceof CliError ? (first.explain?.(error) ?? error) : error
     })
     await warnOfResult(session, target, result, targets, options)
     await target.report?.(result)
@@ -55,27 +56,32 @@ export async function deploy(
   return { ...join(results), fns: results.flatMap(one => one.fns) }
 }
 
-function storeUnderLock(
+/** Also returns the target as it was deployed, which may have been planned again. */
+async function storeUnderLock(
   session: Session,
-  target: Target,
-  fns: readonly UploadedFn[],
+  first: Target,
+  uploaded: readonly UploadedFn[],
   options: DeployOptions,
-): Promise<DeployResult> {
-  const { name } = target.app
-  const { attempts } = options
-  const run = async (): Promise<DeployResult> => {
+): Promise<[Target, DeployResult]> {
+  const { name } = first.app
+  if (options.isDry) return [first, await store(session, first, uploaded, options)]
+  const { deployAttempts: attempts } = options
+  const run = async (): Promise<[Target, DeployResult]> => {
+    const [target, fns] = await replanIfChanged(session, first, uploaded, options)
     // Without a lock, the server could not tell which record belongs to the attempt.
     if (session.client.deployId === undefined) await attempts?.end([name])
-    try {
-      const storing = store(session, target, fns, options)
-      return await showStartsDuring(session, name, storing, target.advisePort)
-    } catch (error) {
-      if (options.rollbackOnFailure) await rollBackOwnDeploy(session, name)
-      else if (!options.watch) await noteHowToUndo(session, name)
-      throw error
-    }
+    const storing = store(session, target, fns, options)
+    const result = await showStartsDuring(session, name, storing, target.advisePort).catch(
+      async error => {
+        if (options.rollbackOnFailure) await rollBackOwnDeploy(session, name)
+        else if (!options.watch) await noteHowToUndo(session, name)
+        throw error
+      },
+    )
+    await target.finish?.()
+    return [target, result]
   }
-  return options.isDry ? run() : withDeployLock(session, name, run, attempts?.idOf(name))
+  return withDeployLock(session, name, run, attempts?.idOf(name))
 }
 
 async function store(

@@ -53,7 +53,7 @@ function singleTarget(options: NamedOptions, build: FnSource['build']): Target {
   return { app: { name: app, is_single: true }, fns: [{ name, fields, build }] }
 }
 
-export function deploySingle(
+export async function deploySingle(
   session: Session,
   path: string,
   dockerfile: string | undefined,
@@ -67,7 +67,12 @@ export function deploySingle(
     return fromFiles(session, path, options, flags)
   })
   const report = (result: DeployResult) => reportSingle(session, result, startedMs)
-  return deploy(session, [{ ...target, report }], options)
+  const isOfFiles = (flags.image ?? dockerfile) === undefined
+  const checkAgain = async (existing: Existing) =>
+    isOfFiles && checkConflicts(session.client, existing, sourceOf(path), flags)
+  const fns = target.fns.map(fn => ({ ...fn, checkAgain }))
+  const whole: Target = { ...target, fns, report }
+  return deploy(session, [{ ...whole, replan: async () => whole }], options)
 }
 
 /** Prints no result, and adopts no schedules. */

@@ -53,7 +53,7 @@ export interface DeployOptions
   readonly updateImages?: boolean
   readonly rollbackOnFailure?: boolean
   /** Set by `fnd deploy`, but not by the commands whose failures a rollback need not know of. */
-  readonly attempts?: DeployAttempts
+  readonly deployAttempts?: DeployAttempts
   /** Report the changes without making them. */
   readonly isDry?: boolean
   /** By default, a service that does not run afterwards only gets a warning. */
@@ -116,6 +116,10 @@ export interface Target {
   readonly advisePort?: PortAdvice
   /** May add a hint to the server's refusal. */
   readonly explain?: (error: CliError) => CliError
+  /** Called under the lock. Returns undefined if the app is as it was when this was planned. */
+  readonly replan?: () => Promise<Target | undefined>
+  /** Called under the lock, after a successful deploy. */
+  readonly finish?: () => Promise<void>
   readonly report?: (result: DeployResult) => Promise<void>
 }
 
@@ -125,7 +129,11 @@ export interface FnSource {
   readonly fields: Partial<ProjectBody['functions'][number]>
   /** Whether notes and errors begin with the function's name. */
   readonly isLabelled?: boolean
+  /** What `build` starts from. If a new plan has others, the function is built again. */
+  readonly annotations?: ShownAnnotations | undefined
   readonly build: () => Promise<BuiltFn>
+  /** Repeats the guards of `build`, for code that a new plan keeps. */
+  readonly checkAgain?: (existing: Existing) => Promise<unknown>
 }
 
 export interface BuiltFn {

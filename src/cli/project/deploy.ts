@@ -11,6 +11,7 @@ import { confirmOnTerminal } from '../confirm.ts'
 import { pathWarning } from '../deploy/flags/address-check.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { hintAtRedis } from '../deploy/plan/redis-hint.ts'
+import { planRepeatably } from '../deploy/plan/replan.ts'
 import { describeProject, fetchChangedKinds } from '../deploy/report/project.ts'
 import type { BuiltFn, DeployResult, Target } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
@@ -31,7 +32,7 @@ export async function deployProjects(
   options: ProjectOptions,
 ) {
   const warn = (text: string) => session.terminal.note(text)
-  const { attempts } = options
+  const { deployAttempts: attempts } = options
   let projects: Project[]
   try {
     projects = dirs.map(dir => loadProject(dir, options, warn))
@@ -76,7 +77,12 @@ async function deployLoaded(
 ) {
   const removals: Removals = { queues: [], left_behind: [] }
   const targets: Target[] = []
-  for (const project of projects) targets.push(await targetOf(session, project, options, removals))
+  for (const project of projects)
+    targets.push(
+      await planRepeatably(session, project.name, () =>
+        targetOf(session, project, options, removals),
+      ),
+    )
   const { fns, ...all } = await deploy(session, targets, options)
   // With a single function, the document also has the fields that the deploy of a file prints.
   const document = {
@@ -132,7 +138,7 @@ export async function targetOf(
         config,
       })
     }
-    return { name, isLabelled: true, build, fields }
+    return { name, isLabelled: true, annotations, build, fields }
   })
   const backlogs = prune || isDry ? await listBacklogs(client) : []
   const names = new Set(fns.map(({ name }) => name))
@@ -149,8 +155,8 @@ export async function targetOf(
     fns,
     isNamedByFiles: ownAppOf(project) === app.name,
     explain: error => withRenameHint(error, keptPaths),
+    finish: async () => storedApp && recordStage(session, project, storedApp),
     async report(result) {
-      if (storedApp !== undefined && !isDry) await recordStage(session, project, storedApp)
       const removed = backlogs.filter(one => isRemoved(one, result))
       removals.queues.push(...removed)
       removals.left_behind.push(...left)

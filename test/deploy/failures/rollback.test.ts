@@ -41,7 +41,11 @@ const required = '    expects: { config: [{ name: KEY, required: true }] }\n'
 const earlyFailures: [string, string, (app: string) => Files][] = [
   ['packing a project', 'deploy', () => unpackable],
   ['packing a file', 'deploy pay.ts --app APP', () => unpackable],
-  ['a missing secret', 'deploy', app => ({ 'app.yaml': projectOf(app, required) })],
+  [
+    'a missing secret',
+    'deploy',
+    app => ({ 'app.yaml': projectOf(app, required), 'pay.ts': release(3) }),
+  ],
   ['a refused field', 'deploy', app => ({ 'app.yaml': projectOf(app, '    memory: [1]\n') })],
   ['invalid YAML', 'deploy', app => ({ 'app.yaml': projectOf(app, '    host: "open\n') })],
   ['a trial start', 'deploy', () => unstartable],
@@ -143,7 +147,7 @@ test.each(['--no-wait', '--watch'])('--rollback-on-failure refuses %s', async fl
 
 /** A service with a volume has no trial start, so its deploy is stored before it fails. */
 function stack(app: string, number: number, isBroken = false, more = ''): Files {
-  const web = '  web:\n    code: web\n    start: node server.js\n    volume: data\n'
+  const web = '  web:\n    code: web\n    start: node server.js\n    volumes: [data]\n'
   const server = `require('http').createServer((_, res) => res.end('web ${number}')).listen(process.env.PORT)`
   return {
     'app.yaml': `${projectOf(app)}services:\n${web}${more}`,

@@ -139,7 +139,7 @@ async function deployAny(
   flags: DeployOptions,
 ): Promise<void> {
   const attempts = new DeployAttempts(session, flags)
-  const options: DeployOptions = { ...flags, expectation: 'running', attempts }
+  const options: DeployOptions = { ...flags, expectation: 'running', deployAttempts: attempts }
   const once = await attempts.watch(async (): Promise<PreparedDeploy['deploy']> => {
     checkRollbackOnFailure(session, options)
     const files = composeFilesAmong(path, more)
@@ -196,7 +196,7 @@ export async function prepareDeploy(
   const dirs = await projectsToDeploy(path, options)
   const beginSingle = async (): Promise<void> => {
     const { app, name } = namesOf(path ?? '.', options)
-    await options.attempts?.begin(app, [name])
+    await options.deployAttempts?.begin(app, [name])
   }
   if (dirs.length === 0) {
     checkSingleUse(path, options)
