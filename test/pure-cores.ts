@@ -56,6 +56,8 @@ export const coreHelpers = [
   'src/model/services/finished.ts',
   'src/model/routing/methods.ts',
   'src/model/objects.ts',
+  'src/model/deploys/attempts.ts',
+  'src/model/deploys/combine.ts',
   'src/model/deploys/record.ts',
   'src/model/routing/patterns.ts',
   ...['volume', 'named-volumes/layout', 'named-volumes/placement'].map(

@@ -25,7 +25,7 @@ test('code that needs its former data starts after the printed restore', async (
     expect(await user.fails(deploy)).toContain(`fnd volumes restore shop --before-deploy ${number}`)
   const { stdout, stderr } = await user.run('rollback shop')
   expect(stdout).toContain('deploy 4 of shop has left nothing to undo')
-  await user.ok(`${/before that one: fnd (.*)/.exec(stderr)?.[1]} --yes`)
+  await user.ok(`${/before these deploys: fnd (.*)/.exec(stderr)?.[1]} --yes`)
   expect(await user.ok('exec shop/web -- ls data')).toBe('schema\n')
   expect(await user.get('/t/shop/web/')).toBe('b')
 

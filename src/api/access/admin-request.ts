@@ -280,8 +280,9 @@ export class AdminRequest {
   /** Writes what is known of an unfinished deploy, without changing its app. */
   async proposeAttempt(
     command: Extract<Command, { type: `deploy-attempt.${string}` }>,
+    audit?: Audit,
   ): Promise<void> {
-    const outcome = await this.#deps.state.propose(command)
+    const outcome = await this.#deps.state.propose({ ...command, ...(audit && { audit }) })
     if (!outcome.ok) throw new FndError(outcome.code)
   }
 

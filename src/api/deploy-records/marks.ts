@@ -95,7 +95,7 @@ export async function recordJob(deps: Deps, appName: string): Promise<void> {
 
 /**
  * Ends the attempt of a deploy whose last request had no change that could carry the mark. The
- * repeat of a failed deploy gets a record even without changes, because it ends that run of failures.
+ * repeat of a failed deploy gets a record even without changes, because it ends the failures.
  */
 export async function recordCompletion(deps: Deps, input: ProjectInput): Promise<void> {
   const appId = findAppId(deps, input.name)

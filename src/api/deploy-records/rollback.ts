@@ -72,7 +72,8 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
   }
   if (attempt !== undefined) {
     const settled = { appId: app.id, id: attempt.id, target: '' }
-    await adminRequest.proposeAttempt({ type: 'deploy-attempt.settle', ...settled })
+    const audit = targets.length === 0 ? adminRequest.audit() : undefined
+    await adminRequest.proposeAttempt({ type: 'deploy-attempt.settle', ...settled }, audit)
   }
   return result
 }

@@ -38,9 +38,9 @@ export function withFailedTries(
 }
 
 /**
- * The deploys that a rollback of the app undoes, newest first. `fnd deploy || fnd rollback` must not
- * take back a good release, so there are none if `attempt` has stored nothing, or if another deploy
- * has followed it.
+ * The deploys that a rollback of the app undoes, newest first. `fnd deploy || fnd rollback` must
+ * not take back a good release, so there are none if `attempt` has stored nothing, or if another
+ * deploy has followed it.
  */
 export function rollbackTargetsOf(
   records: readonly DeployRecord[],

@@ -7,7 +7,7 @@ type Strings = Readonly<Record<string, string>>
 /** Takes an object as a later deploy found it back to before an earlier deploy. */
 type Rewind<T> = (found: T, before: T, after: T) => T
 
-/** `all` begins with the newest. What was changed by hand between two deploys is no part of them. */
+/** `all` begins with the newest. Changes by hand between two deploys are left out. */
 export function combineChanges(all: readonly DeployChanges[]): DeployChanges {
   const apps = all.flatMap(one => one.app ?? [])
   const fns = combine(

@@ -33,7 +33,7 @@ export const isDeployMark = is.object({
   hasJobs: is.optional(is.boolean),
   /** Set for a rollback: the number of the deploy that it undoes. */
   undoes: is.optional(is.positive),
-  /** Set for a rollback that also undoes the failed deploys before that one, down to this number. */
+  /** Set for a rollback that also undoes failed deploys before that one: the first of them. */
   undoesFrom: is.optional(is.positive),
 })
 

@@ -34,6 +34,10 @@ const unrecorded = [
   'POST /fnd/v1/deploy-locks/{app}',
   'PUT /fnd/v1/deploy-locks/{app}/unknown',
   'DELETE /fnd/v1/deploy-locks/{app}/unknown',
+  // These change no app, and only make a rollback do less.
+  'POST /fnd/v1/deploy-attempts/{app}',
+  'DELETE /fnd/v1/deploy-attempts/{app}/unknown',
+  'DELETE /fnd/v1/fns/{fn}/deploy-attempt',
 ]
 
 /** These routes have something to change or show only after another sample. */

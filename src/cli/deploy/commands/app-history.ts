@@ -171,7 +171,8 @@ function describeResult(
   { name }: WireApp,
   { deploy, changes, next }: WireRollback,
 ): string {
-  const subject = `${deploy.number === 0 ? 'the unfinished deploy' : `deploy ${deploy.number}`} of ${name}`
+  const which = deploy.number === 0 ? 'the unfinished deploy' : `deploy ${deploy.number}`
+  const subject = `${which} of ${name}`
   if (changes.some(({ action }) => action !== 'keep'))
     return `${flags.wait === false ? 'rolling' : 'rolled'} back ${subject}`
   const further = next === null ? '' : `; another rollback would undo deploy ${next}`

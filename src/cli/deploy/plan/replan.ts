@@ -1,6 +1,6 @@
 /**
- * A deploy is planned and built before it has the lock. If its app has changed meanwhile, the guards
- * and decisions that read the app's state are repeated under the lock.
+ * A deploy is planned and built before it has the lock. If its app has changed meanwhile, the
+ * guards and decisions that read the app's state are repeated under the lock.
  */
 
 import { filesSetting } from '../../../model/images/mounted-files.ts'
