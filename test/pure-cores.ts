@@ -60,7 +60,7 @@ export const coreHelpers = [
   'src/model/deploys/combine.ts',
   'src/model/deploys/record.ts',
   'src/model/routing/patterns.ts',
-  ...['volume', 'named-volumes/layout', 'named-volumes/placement'].map(
+  ...['volume', 'named-volumes/layout', 'named-volumes/placement', 'named-volumes/subfolders'].map(
     name => `src/model/${name}.ts`,
   ),
   'src/model/webhook.ts',

@@ -18,8 +18,9 @@ import {
   type FilesManifest,
   fileMountsMax,
 } from '../model/images/mounted-files.ts'
-import { isLinkInside, isSystemPath } from '../model/manifests/manifest.ts'
+import { isOuterLink } from '../model/manifests/manifest.ts'
 import type { BundleContent, BundleFile, BundleLink } from './bundle.ts'
+import { checkLink, type ProjectMount } from './mounted-links.ts'
 import { isFileManagerData, slashed } from './platform.ts'
 import { isExecutableAt } from './script.ts'
 
@@ -40,19 +41,39 @@ interface Listing {
   readonly notes: string[]
 }
 
+interface SourcePlace {
+  /** The path in the bundle. */
+  readonly path: string
+  readonly target: string
+  /** The relative paths whose content is left out. */
+  readonly hidden: readonly string[]
+  /** Those of them that the bundle must have, because the daemon cannot create them. */
+  readonly mountPoints: readonly string[]
+  readonly reachable: readonly ProjectMount[]
+}
+
 /**
  * `otherTargets` are the container's other mounts. What they hide of a folder is left out, because
- * it may be the live data of a volume. Throws `CliError`.
+ * it may be the live data of a volume. Links may lead into any of these mounts, and into those of
+ * `projectMounts`. Throws `CliError`.
  */
 export function packMountedFiles(
   given: readonly MountSource[],
   otherTargets: readonly string[],
+  projectMounts: readonly ProjectMount[] = [],
 ): MountedFiles {
   // Another order in the project file must not restart the service.
   const sources = given.toSorted((a, b) => (a.target < b.target ? -1 : 1))
   const targets = [...sources.map(({ target }) => target), ...otherTargets]
   checkTargets(sources, targets)
   const listing: Listing = { files: [], links: [], dirs: [], inputs: [], notes: [] }
+  const reachable = [
+    ...sources.map(({ source, target }) =>
+      typeof source === 'string' ? { source, target } : { target },
+    ),
+    ...otherTargets.map(target => ({ target })),
+    ...projectMounts,
+  ]
   for (const [index, { source, target, isReadOnly, volume, ignored = [] }] of sources.entries()) {
     const path = bundlePathOf({ target }, index)
     if (typeof source !== 'string') {
@@ -62,9 +83,11 @@ export function packMountedFiles(
     try {
       const hidden = targets.filter(one => one.startsWith(`${target}/`))
       const below = hidden.map(one => posix.relative(target, one))
-      addSource(listing, realpathSync(source), path, [...below, ...ignored])
       // In a volume, the server creates the mount points that are missing.
-      if (isReadOnly && volume === undefined) checkMountPoints(source, below)
+      const mountPoints = isReadOnly && volume === undefined ? below : []
+      const place = { path, target, hidden: [...below, ...ignored], mountPoints, reachable }
+      addSource(listing, realpathSync(source), place)
+      checkMountPoints(source, mountPoints)
     } catch (cause) {
       if (cause instanceof CliError) throw cause
       const reason = existsSync(source) ? (cause as Error).message : 'it does not exist'
@@ -76,7 +99,11 @@ export function packMountedFiles(
     isReadOnly,
     ...(volume && { volume }),
   }))
-  return { ...listing, manifest: { version: 1, kind: 'files', mounts } }
+  const hasOuterLinks = listing.links.some(({ path, target }) => isOuterLink(path, target))
+  return {
+    ...listing,
+    manifest: { version: 1, kind: 'files', mounts, ...(hasOuterLinks && { hasOuterLinks }) },
+  }
 }
 
 function checkTargets(sources: readonly FileMount[], targets: readonly string[]): void {
@@ -96,14 +123,17 @@ function checkTargets(sources: readonly FileMount[], targets: readonly string[])
 /** The daemon cannot create a mount point in a read-only folder. */
 function checkMountPoints(source: string, inner: readonly string[]): void {
   const outermost = inner.filter(one => !inner.some(other => one.startsWith(`${other}/`)))
-  const missing = outermost.map(one => join(source, one)).find(path => !existsSync(path))
+  const missing = outermost
+    .map(one => join(source, one))
+    .find(path => !existsSync(path) && !lstatSync(path, { throwIfNoEntry: false }))
   if (missing === undefined) return
   throw new CliError('usage', `${source} is read-only, and lacks the mount point ${missing}`, {
     hint: 'create an empty folder there, or an empty file if a file is mounted on it',
   })
 }
 
-function addSource(listing: Listing, root: string, at: string, hidden: readonly string[]): void {
+function addSource(listing: Listing, root: string, place: SourcePlace): void {
+  const { path: at, hidden, mountPoints, reachable } = place
   const rulesFile = join(root, '.fndignore')
   const rules = ignore().add('.git')
   if (existsSync(rulesFile)) rules.add(readFileSync(rulesFile, 'utf8'))
@@ -115,6 +145,9 @@ function addSource(listing: Listing, root: string, at: string, hidden: readonly 
       if (stat.isDirectory()) listing.dirs.push(path)
       else if (stat.isFile())
         listing.files.push({ path, content: Buffer.of(), isExecutable: false })
+      // The daemon mounts the inner source where the link leads in the container.
+      else if (stat.isSymbolicLink() && mountPoints.includes(below))
+        listing.links.push({ path, target: slashed(readlinkSync(file)) })
     } else if (stat.isDirectory()) {
       listing.dirs.push(path)
       for (const entry of readdirSync(file, { withFileTypes: true })) {
@@ -123,7 +156,10 @@ function addSource(listing: Listing, root: string, at: string, hidden: readonly 
         if (!isIgnored && !isFileManagerData(entry.name)) visit(inner)
       }
     } else if (stat.isSymbolicLink()) {
-      listing.links.push({ path, target: linkTargetOf(file, below, rulesFile) })
+      const target = slashed(readlinkSync(file))
+      if (isOuterLink(below, target))
+        checkLink({ file, target, seenAt: posix.join(place.target, below) }, reachable, rulesFile)
+      listing.links.push({ path, target })
     } else if (stat.isFile()) {
       addFile(listing, file, path, stat)
     } else {
@@ -139,12 +175,4 @@ function addFile(listing: Listing, file: string, path: string, stat: Stats): voi
   listing.inputs.push(file)
   if (basename(file) === '.env')
     listing.notes.push(`warning: ${file} is uploaded as a file, and is not encrypted like a secret`)
-}
-
-function linkTargetOf(file: string, below: string, rulesFile: string): string {
-  const target = slashed(readlinkSync(file))
-  if (isLinkInside(below, target) || isSystemPath(target)) return target
-  throw new CliError('usage', `${file} links to ${target}, which is outside the mounted folder`, {
-    hint: `replace the link with a relative one or a copy, or name it in ${rulesFile}`,
-  })
 }

@@ -3,7 +3,7 @@
 import { serviceNameOf } from './services/names.ts'
 import { type SettingType, string } from './setting-types.ts'
 
-const storedLengthMax = 65_536
+export const storedLengthMax = 65_536
 const itemsMax = 64
 
 /** A value without a text form, and so without a flag. */

@@ -88,7 +88,7 @@ export const longSettings = [
   ...[service.imageVolumes, service.fileModes, volume.layout, volume.mountOptions].map(
     annotationKeyOf,
   ),
-  ...[service.ulimits, service.unsetVariables].map(annotationKeyOf),
+  ...[service.ulimits, service.unsetVariables, volume.subfolders].map(annotationKeyOf),
   hostSetting,
   allowFromSetting,
   publishSetting,

@@ -65,7 +65,11 @@ export function addMountPoint(dir: string, below: string, isFile: boolean): void
     else mkdirSync(path)
     copyOwner(dir, path)
   }
-  for (const path of placeholders) lutimesSync(path, placeholderTime, placeholderTime)
+  for (const path of placeholders) markAsPlaceholder(path)
+}
+
+export function markAsPlaceholder(path: string | Buffer): void {
+  lutimesSync(path, placeholderTime, placeholderTime)
 }
 
 /**

@@ -19,6 +19,7 @@ import { addMountPoints, applyStatedMode, fillIfEmpty } from './named-mounts.ts'
 import { hasDirectory, innerPathsOf, narrowTo, widenTo } from './nesting.ts'
 import type { Adoption } from './outside/adoption.ts'
 import { isShipped, mountPathOf } from './paths.ts'
+import { addSubfolders } from './subfolders.ts'
 import {
   findActiveMounts,
   freezeWritersAbove,
@@ -124,6 +125,7 @@ async function prepareNamed(
   }
   // Subpaths are checked last, because the project and the image can bring links too.
   const files = named.filter(one => prepareSubpath(dir, one)).map(({ path }) => path)
+  await addSubfolders(deps, context, named)
   await addMountPoints(
     gate,
     named.filter(({ path }) => !files.includes(path)),

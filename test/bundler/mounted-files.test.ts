@@ -2,6 +2,7 @@ import { afterAll, expect, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import type { CliError } from '../../src/base/cli-error.ts'
 import { packMountedFiles } from '../../src/bundler/mounted-files.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'fnd-mounted-'))
@@ -26,13 +27,55 @@ test('what a volume hides of a folder is not uploaded, but its mount point is', 
   expect(packed.dirs).toEqual(['0/app', '0/app/data'])
 })
 
-test('a link may be the source or stay inside it, but not leave it', () => {
+test('a link may be the source or stay inside it', () => {
   const dir = folderOf({ 'conf/a': '', other: '' })
   symlinkSync('conf', join(dir, 'current'))
   symlinkSync('a', join(dir, 'conf/b'))
   expect(pack(join(dir, 'current')).links).toEqual([{ path: '0/app/b', target: 'a' }])
-  symlinkSync('../other', join(dir, 'conf/c'))
-  expect(() => pack(join(dir, 'conf'))).toThrow('outside the mounted folder')
+  expect(pack(join(dir, 'conf')).manifest).not.toHaveProperty('hasOuterLinks')
+})
+
+/** Packs Laravel's `public`, whose `storage` is a link, for a service that mounts it at `at`. */
+function packPublic(dir: string, link: string, at: string, mounts: Record<string, string>) {
+  rmSync(join(dir, 'public/storage'), { force: true })
+  symlinkSync(link, join(dir, 'public/storage'))
+  const others = Object.entries(mounts).map(([name, target]) => ({
+    source: join(dir, name),
+    target,
+  }))
+  return packMountedFiles(
+    [{ source: join(dir, 'public'), target: at, isReadOnly: true }],
+    [],
+    others,
+  )
+}
+
+test.each<[string, string, Record<string, string>]>([
+  ['/app/public/img', '/app/public', {}],
+  ['/app/storage/app/public', '/app/public', { storage: '/app/storage' }],
+  ['../storage/app/public', '/app/public', { storage: '/app/storage' }],
+  ['../storage/app/public', '/usr/share/nginx/html', { '.': '/var/www' }],
+])('the link to %s in %s is kept with the mounts %j', (link, at, mounts) => {
+  const { links } = packPublic(folderOf({ 'public/a': '' }), link, at, mounts)
+  expect(links?.map(one => one.target)).toEqual([link])
+})
+
+test('a link that leads into no mount is refused, with a command that repairs it', () => {
+  const dir = folderOf({ 'public/a': '', 'storage/app/a': '' })
+  const hintOf = (link: string, mounts: Record<string, string>): unknown => {
+    try {
+      return packPublic(dir, link, '/app/public', mounts)
+    } catch (error) {
+      return (error as CliError).hint
+    }
+  }
+  const link = join(dir, 'public/storage')
+  expect(hintOf(join(dir, 'storage/app'), { storage: '/app/storage' })).toContain(
+    `ln -sfn ../storage/app ${link};`,
+  )
+  expect(hintOf('../storage/app', { storage: '/data' })).toContain(`ln -sfn /data/app ${link};`)
+  expect(hintOf('../storage/app', {})).toContain('mount its target at /app/storage/app;')
+  expect(hintOf('/app/public/../../etc', {})).toContain(join(dir, 'public/.fndignore'))
 })
 
 test('a missing source and a target that cannot work are named', () => {

@@ -189,3 +189,20 @@ describe('refusals', () => {
     expect(runTreeTask({ kind: 'tree', dir, task: 'commit', args }).refusal?.code).toBe('disk-full')
   })
 })
+
+test('only mounted files may link out of their tree, also if trees share pages', async () => {
+  await using bundles = new Bundles(newPath())
+  const mounts = [{ target: '/a', isReadOnly: true }]
+  const manifestOf = (more = {}) => JSON.stringify({ version: 1, kind: 'files', mounts, ...more })
+  const outside = newPath()
+  const files = { ...packages, '0/a': '', 'z/link': `-> ${outside}` }
+  const linked = treeOf({ ...files, 'fnd.json': manifestOf({ hasOuterLinks: true }) })
+  await sendTree(bundles, linked)
+  expect(await copyOf(bundles, linked.hash)).toEqual(files)
+  for (const tree of [treeOf(files), treeOf({ ...files, 'fnd.json': manifestOf() })])
+    await expect(sendTree(bundles, tree)).rejects.toThrow('links to something outside')
+
+  const service = treeOf({ ...packages, '0/a': '', 'z/link/a': '' })
+  await sendTree(bundles, service)
+  expect(bundles.trees.layout.baseOf(service.hash)).toBeUndefined()
+})

@@ -23,7 +23,9 @@ import { confirmMissingFiles, warnOfMissingFiles } from './forgotten/check.ts'
 import { type Selection, selectionOf } from './forgotten/selection.ts'
 import { hasFormerPolicy, withFormerRestarts } from './former-restarts.ts'
 import { type Deployment, fetchDeployment, refuseLostSecrets } from './history.ts'
+import { addSubfolders } from './live-subfolders.ts'
 import { withDeployedKeys } from './mounts/deployed-keys.ts'
+import { withDeployedModes } from './mounts/deployed-modes.ts'
 import { withoutNewerSettings } from './older-server.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
@@ -76,6 +78,7 @@ export async function deployCompose(
     throw error
   })
   const { project } = plan
+  if (!options.isDry) await addSubfolders(session, project, plan.stored)
   await warnOfCertificates(session, result.functions, reword)
   const exposure = options.isDry ? undefined : await fetchExposure(client, project.name)
   for (const line of adviseOnClosedPorts(stack, project, exposure)) terminal.note(printable(line))
@@ -122,7 +125,8 @@ async function guardProject(
 async function translate(session: Session, stack: Stack, deployed: Deployment): Promise<Project> {
   const supported = withoutNewerSettings(stack, projectOf(stack, deployed), deployed.commandVersion)
   const withContainers = withDeployedContainers(stack, supported, deployed)
-  const withKeys = withDeployedKeys(stack, withContainers, deployed.fns)
+  const withModes = withDeployedModes(stack, withContainers, deployed)
+  const withKeys = withDeployedKeys(stack, withModes, deployed.fns)
   const project = await keepFormerRestarts(session, stack, withKeys, deployed)
   refuseLostSecrets(stack, project, deployed)
   noteShorterWaits(stack, project, deployed.fns)
@@ -183,6 +187,8 @@ interface ComposeProject {
 interface ComposePlan extends Pick<Target, 'report'> {
   readonly project: Project
   readonly target: Target
+  /** The app's services before the deploy. */
+  readonly stored: Deployment['fns']
   /** The stored services that the files lack, and that stay. */
   readonly kept: readonly ProjectChange[]
 }
@@ -216,7 +222,7 @@ async function planOf(
     explain: error => withRenameHint(error, orphans),
     report: async () => undefined,
   }
-  return { project, target, kept, ...(own.report && { report: own.report }) }
+  return { project, target, stored, kept, ...(own.report && { report: own.report }) }
 }
 
 const foreignFlags = anyOf(`

@@ -111,7 +111,7 @@ function volumesOf({ fields }: ProjectFn): string[] {
   return (namedMounts.read(fields.named_volumes ?? '') ?? []).map(one => one.name)
 }
 
-function hasVolume({ annotations = {} }: WireFn): boolean {
+export function hasVolume({ annotations = {} }: WireFn): boolean {
   const texts = Object.entries(annotations).map(([key, value]) => [key, JSON.stringify(value)])
   return mountsVolume(Object.fromEntries(texts))
 }

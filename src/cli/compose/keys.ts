@@ -163,8 +163,8 @@ const mounts = {
   'secrets secrets.source secrets.target configs configs.source configs.target': applied(
     'each is a read-only file',
   ),
-  'secrets.uid secrets.gid secrets.mode configs.uid configs.gid configs.mode': warned(
-    'every user of the container can read the file',
+  'secrets.uid secrets.gid secrets.mode configs.uid configs.gid configs.mode': applied(
+    'they set the owner and mode of the file, whatever its source',
   ),
 }
 

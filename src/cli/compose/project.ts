@@ -33,6 +33,7 @@ import {
   replicasOf,
   resourceFields,
 } from './translate/settings.ts'
+import { withStatedModes } from './translate/stated-modes.ts'
 import { environmentOf, grantsOf } from './translate/variables.ts'
 
 /** The annotation from which the next deploy learns which paths were uploaded. */
@@ -121,6 +122,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     config,
     named_volumes: checked(functionSettings.volume.namedMounts, service.get('volumes'), volumes),
     volume_options: sortedOrNone(mounts.volumeOptions),
+    volume_subfolders: sortedOrNone(mounts.subfolders) as Fields['volume_subfolders'],
     tmpfs: [...new Set(mounts.tmpfs)].sort().join(),
     files: files.length > 0 ? files : undefined,
     secret_files: Object.keys(grants.secretFiles).length > 0 ? grants.secretFiles : undefined,
@@ -128,7 +130,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     ...own,
     file_modes: sortedOrNone({
       ...mounts.folderModes,
-      ...modes,
+      ...withStatedModes(modes, grants.modes),
       ...own.file_modes,
     }) as Fields['file_modes'],
     // A job may have inherited `ports` from the service whose image it uses.

@@ -11,7 +11,7 @@ const fieldsByKey = {
   build: 'build code dockerfile target build_args build_secrets',
   command: 'start cmd args',
   entrypoint: 'entrypoint service_entrypoint entrypoint_args',
-  volumes: 'volumes named_volumes volume_options files',
+  volumes: 'volumes named_volumes volume_options volume_subfolders files',
   secrets: 'secret_files',
   depends_on: 'depends_on ignore_health_of',
 }

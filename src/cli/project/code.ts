@@ -55,6 +55,8 @@ export interface CodeJob {
   readonly options: ProjectOptions
   readonly appName: string
   readonly fn: ProjectFn
+  /** All functions of the project, including `fn`. */
+  readonly projectFns: readonly ProjectFn[]
   readonly annotations: Readonly<Record<string, unknown>>
   readonly existing: Existing
   /** The config of the app and the function. */
@@ -97,8 +99,11 @@ export async function buildFn(job: CodeJob): Promise<BuiltFn> {
   }
 }
 
-function readMountedFiles({ session, fn }: CodeJob, isImage: boolean): MountedFiles | null {
-  const content = isImage ? mountedFilesOf(fn) : undefined
+function readMountedFiles(
+  { session, fn, projectFns }: CodeJob,
+  isImage: boolean,
+): MountedFiles | null {
+  const content = isImage ? mountedFilesOf(fn, projectFns) : undefined
   if (!isImage && fn.fields.files?.length)
     session.terminal.note(`warning: ${fn.name}: files is ignored, because it is only for images`)
   for (const note of content?.notes ?? []) session.terminal.note(`${fn.name}: ${note}`)

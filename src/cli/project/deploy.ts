@@ -115,7 +115,11 @@ export async function targetOf(
   const storedFns = storedApp === undefined ? [] : await listFns(client, storedApp.id)
   await checkStage(session, project, { app: storedApp, fns: storedFns }, options)
   if (app.redis === false) await confirmLossOfKeys(session, app.name, options)
-  const shared = { claimedCommands: new Set<string>(), builtIds: new Map<string, string>() }
+  const shared = {
+    claimedCommands: new Set<string>(),
+    builtIds: new Map<string, string>(),
+    projectFns: project.fns,
+  }
   const fns = project.fns.map(given => {
     const fn = withFlags(given, options)
     const { name, annotations, ...fields } = fnRequest(fn, fnFieldsFrom(options), variables)

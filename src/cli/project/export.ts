@@ -207,7 +207,7 @@ async function exportMountedFiles(
   if (typeof hash !== 'string') return undefined
   const response = await client.open('GET /fnd/v1/bundles/:hash/archive', { hash })
   if (!response.ok || response.body === null) throw await client.failure(response)
-  await unpackBundle(response.body, join(dir, 'files'))
+  await unpackBundle(response.body, join(dir, 'files'), 'all')
   const manifest = parseManifest(await Bun.file(join(dir, 'files/fnd.json')).text())
   return (manifest.kind === 'files' ? manifest.mounts : []).map(
     (one, index) => `files/${bundlePathOf(one, index)}:${one.target}${one.isReadOnly ? ':ro' : ''}`,

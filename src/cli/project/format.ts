@@ -170,7 +170,8 @@ const func = {
   health_command: shortOrLong(yaml => ['/bin/sh', '-c', verbatim(yaml)], list(verbatim)),
   files: orIgnored(list(mountedFile)),
   secret_files: map(text),
-  file_modes: map(fields({ mode: text, owner: text, default_owner: text })),
+  file_modes: map(fields({ mode: text, owner: text, default_owner: text, exact: flag })),
+  volume_subfolders: map(map(fields({ mode: text, owner: text }))),
   volume_options: map(fields({ subpath: text, sync: flag, ignore: list(text) })),
   // Fn's language, or the setting of a web service.
   runtime: text,

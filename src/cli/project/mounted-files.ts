@@ -7,14 +7,18 @@ import {
   type MountSource,
   packMountedFiles,
 } from '../../bundler/mounted-files.ts'
+import type { ProjectMount } from '../../bundler/mounted-links.ts'
 import { namedMounts } from '../../model/container-setting-types.ts'
 import { volumePathOf } from '../../model/images/mounted-files.ts'
-import type { FileField } from './format.ts'
+import type { FileField, FuncFile } from './format.ts'
 import type { ProjectFn } from './load.ts'
 
-/** Undefined if it mounts none. Throws `CliError`. */
-export function mountedFilesOf({ dir, fields }: ProjectFn): MountedFiles | undefined {
-  const { files = [], volumes = '', tmpfs = '', named_volumes = '', secret_files = {} } = fields
+/** Undefined if it mounts none. `all` are the project's services. Throws `CliError`. */
+export function mountedFilesOf(
+  { dir, fields }: ProjectFn,
+  all: readonly ProjectFn[],
+): MountedFiles | undefined {
+  const { files = [], named_volumes = '' } = fields
   if (files.length === 0) return undefined
   const named = namedMounts.read(named_volumes) ?? []
   const sources = files.map((file): MountSource => {
@@ -26,12 +30,26 @@ export function mountedFilesOf({ dir, fields }: ProjectFn): MountedFiles | undef
       : source
   })
   const synced = sources.flatMap(({ volume, target }) => (volume ? target : []))
-  const otherTargets = [
-    ...`${volumes},${tmpfs}`.split(','),
-    ...named.map(({ target }) => target).filter(target => !synced.includes(target)),
+  return packMountedFiles(sources, otherTargetsOf(fields, synced), all.flatMap(mountsOf))
+}
+
+/** The mount points that get no files of the project. */
+function otherTargetsOf(fields: FuncFile, synced: readonly string[] = []): string[] {
+  const { volumes = '', tmpfs = '', named_volumes = '', secret_files = {} } = fields
+  const named = (namedMounts.read(named_volumes) ?? []).map(({ target }) => target)
+  return [
+    ...`${volumes},${tmpfs}`.split(',').filter(Boolean),
+    ...named.filter(target => !synced.includes(target)),
     ...Object.keys(secret_files),
   ]
-  return packMountedFiles(sources, otherTargets)
+}
+
+function mountsOf({ dir, fields }: ProjectFn): ProjectMount[] {
+  const files = (fields.files ?? []).map(({ source, target }) => ({
+    source: source === undefined ? undefined : resolve(dir, source),
+    target: posix.resolve('/', target),
+  }))
+  return [...files, ...otherTargetsOf(fields).map(target => ({ target }))]
 }
 
 function sourceOf(dir: string, { source, content, target, read_only }: FileField): MountSource {

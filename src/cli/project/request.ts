@@ -20,6 +20,7 @@ const { args, entrypointArgs, healthCommand, secretFiles, unsetVariables } =
 export const structuredSettings = [
   functionSettings.service.fileModes,
   functionSettings.volume.mountOptions,
+  functionSettings.volume.subfolders,
   args,
   entrypointArgs,
   healthCommand,

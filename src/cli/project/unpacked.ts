@@ -7,14 +7,18 @@ import { relativePath, slashed } from '../../bundler/platform.ts'
 import { isExecutableAt } from '../../bundler/script.ts'
 import { parseManifest } from '../../model/manifests/manifest.ts'
 import { treeFilesMax } from '../../model/objects.ts'
-import { unpack } from '../../store/bundles/unpack.ts'
+import { type BundleLimits, unpack } from '../../store/bundles/unpack.ts'
 import { readTextFile } from '../env-file.ts'
 
-export async function unpackBundle(tar: AsyncIterable<Uint8Array>, dir: string): Promise<void> {
+export async function unpackBundle(
+  tar: AsyncIterable<Uint8Array>,
+  dir: string,
+  allowedLinks: BundleLimits['allowedLinks'] = 'system',
+): Promise<void> {
   mkdirSync(dir, { recursive: true })
   // A tree may have as many directories as files.
   const limits = { bytesMax: Number.MAX_SAFE_INTEGER, filesMax: 2 * treeFilesMax }
-  await unpack(tar, dir, { ...limits, allowsSystemLinks: true })
+  await unpack(tar, dir, { ...limits, allowedLinks })
   for (const file of pathsBelow(dir)) {
     const stat = lstatSync(file)
     if (stat.isFile()) chmodSync(file, stat.mode | 0o200)

@@ -1,11 +1,14 @@
 /** What drivers need in order to mount a volume. */
 
 import type { PlacedMount } from '../../model/named-volumes/layout.ts'
+import type { Subfolders } from '../../model/named-volumes/subfolders.ts'
 
 export interface VolumeSpec {
   readonly name: string
   readonly paths: readonly string[]
   readonly mounts?: readonly PlacedMount[]
+  /** They are not part of `version`, because a running container can get further ones. */
+  readonly subfolders?: Subfolders
   /** The name of the function that mounts the volume. Several functions may share one. */
   readonly user: string
   /** Specs of one function may mount the volume at the same time only if this value is equal. */

@@ -59,7 +59,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   const { format } = settings
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
   const routeMax = format === 'default' ? undefined : hotInstancesMax
-  const { paths, mounts } = volumeSettings(fn.annotations)
+  const { paths, mounts, subfolders } = volumeSettings(fn.annotations)
   const hasVolume = paths.length + mounts.length > 0 || needsEmptyVolume(fn.annotations)
   const spec = {
     ...settings,
@@ -106,7 +106,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     key,
     instancesMax,
     pauseAfterMs: Infinity,
-    volume: { ...volume, user: fn.name, version: key },
+    volume: { ...volume, user: fn.name, version: key, ...(subfolders && { subfolders }) },
   }
 }
 

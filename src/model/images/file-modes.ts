@@ -8,13 +8,15 @@ export const fileModesMax = 100
 const isOwner = is.where(is.text, text => /^\d{1,9}:\d{1,9}$/.test(text))
 
 export type FileMode = is.Infer<typeof isFileMode>
-const isFileMode = is.object({
+export const isFileMode = is.object({
   /** Three octal digits. A folder passes its mode on, but makes no file executable. */
   mode: is.optional(is.where(is.text, text => /^0?[0-7]{3}$/.test(text))),
   /** `uid:gid`. A folder passes its owner on to everything in it. */
   owner: is.optional(isOwner),
   /** The owner if neither `owner` nor the image names one. */
   default_owner: is.optional(isOwner),
+  /** `mode` and `owner` are not adapted to a container that does not start as root. */
+  exact: is.optional(is.boolean),
 })
 
 /** The keys are paths in the container. */
@@ -62,6 +64,8 @@ export function permissionsOf(modes: FileModes, { user, dataOwner }: ImageUsers)
     const stated = idsOf(entry.owner)
     const isPrivate = mode !== undefined && (mode & 0o007) === 0
     if (stated === undefined && !isPrivate) return { path, mode }
+    if (entry.exact && (stated !== undefined || user.uid !== 0))
+      return { path, mode, owner: stated ?? user }
     if (user.uid !== 0 && stated?.uid !== user.uid) {
       // PostgreSQL accepts a key that its group can read only if root owns it.
       const own = isPrivate ? mode & 0o700 : mode
@@ -96,7 +100,7 @@ export function hostIdsOf({ uid, gid }: Ids, root: Ids): Ids {
   return { uid: root.uid + uid, gid: root.gid + gid }
 }
 
-function idsOf(text: string | undefined): Ids | undefined {
+export function idsOf(text: string | undefined): Ids | undefined {
   const [uid, gid] = text?.split(':').map(Number) ?? []
   return uid === undefined || gid === undefined ? undefined : { uid, gid }
 }

@@ -25,6 +25,8 @@ export interface FilesManifest {
   readonly version: 1
   readonly kind: 'files'
   readonly mounts: readonly FileMount[]
+  /** Some links leave the bundle. They have a meaning only inside a container. */
+  readonly hasOuterLinks?: true
 }
 
 /**

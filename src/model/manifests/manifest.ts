@@ -128,7 +128,7 @@ function imageFrom({ architecture }: Record<string, unknown>): ImageManifest {
   return { version: 1, kind: 'image', architecture }
 }
 
-function filesFrom({ mounts }: Record<string, unknown>): FilesManifest {
+function filesFrom({ mounts, hasOuterLinks }: Record<string, unknown>): FilesManifest {
   if (!areFileMounts(mounts))
     throw invalid(`mounts must list up to ${fileMountsMax} absolute targets, each with isReadOnly`)
   const known = mounts.map(({ target, isReadOnly, volume }) => ({
@@ -136,7 +136,12 @@ function filesFrom({ mounts }: Record<string, unknown>): FilesManifest {
     isReadOnly,
     ...(volume && { volume }),
   }))
-  return { version: 1, kind: 'files', mounts: known }
+  return {
+    version: 1,
+    kind: 'files',
+    mounts: known,
+    ...(hasOuterLinks === true && { hasOuterLinks }),
+  }
 }
 
 function serviceFrom(fields: Record<string, unknown>): ServiceManifest {
@@ -284,7 +289,12 @@ export function isLinkInside(path: string, target: string): boolean {
   return target !== '' && levelsUp < path.split('/').length && entryPath(rest) !== undefined
 }
 
+/** Whether a link leads neither to a path in its bundle nor to one of the system's programs. */
+export function isOuterLink(path: string, target: string): boolean {
+  return !isLinkInside(path, target) && !isSystemPath(target)
+}
+
 /** A service may also link to the host's programs, as a Python virtual environment does. */
-export function isSystemPath(target: string): boolean {
+function isSystemPath(target: string): boolean {
   return target.startsWith('/usr/') && entryPath(target.slice(1)) !== undefined
 }

@@ -13,7 +13,7 @@ const isDirectory = is.where(
 export type DirsByName = is.Infer<typeof isDirsByName>
 export const isDirsByName = is.record(isDirectory)
 
-const isSubpath = is.where(
+export const isSubpath = is.where(
   is.text,
   path => /^\P{Cc}{1,1024}$/u.test(path) && !/(?:^|\/)\.{0,2}(?:\/|$)|:/.test(path),
 )

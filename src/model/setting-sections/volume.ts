@@ -2,6 +2,7 @@
 
 import { namedMounts } from '../container-setting-types.ts'
 import { volumeLayout, volumeOptionsMap } from '../named-volumes/layout.ts'
+import { subfolderMap } from '../named-volumes/subfolders.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import { boolean, duration, mebibytes, type SettingType, volumePaths } from '../setting-types.ts'
 import { replicas } from './replicas.ts'
@@ -57,6 +58,16 @@ export const volume = {
     help: "mount a part of a named volume, or apply the project's files to it",
     note: 'In YAML, it is the map `volume_options`. See [Volumes](../topics/volumes.md#a-volume-with-the-projects-files).',
     restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  subfolders: {
+    name: 'volume-subfolders',
+    since: 12,
+    type: subfolderMap,
+    help: 'folders that are created in named volumes if they are missing',
+    note: 'In YAML, it is the map `volume_subfolders`. See [Compose](../topics/compose.md#subfolders-of-a-mount).',
+    restarts: false,
     isAnnotationOnly: true,
     ignoredWhen: isNotImageService,
   },

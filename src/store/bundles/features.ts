@@ -13,6 +13,7 @@ export const webServices: Feature = { name: 'web services', since: 6 }
 export const staticSites: Feature = { name: 'static sites', since: 7 }
 export const storedImages: Feature = { name: 'images without a registry', since: 8 }
 const mountedFiles: Feature = { name: 'mounted files', since: 10 }
+export const outerLinks: Feature = { name: 'links that leave a mounted folder', since: 12 }
 const handlerForms: Feature = { name: 'handlers in the form of another platform', since: 5 }
 const startScripts: Feature = { name: 'start scripts', since: 5 }
 const links: Feature = { name: 'symbolic links in deployed code', since: 5 }
@@ -74,7 +75,7 @@ export function bundleFeatures({ manifest, scripts, hasLinks }: BundleCode): Fea
   if (manifest.kind === 'service') return [webServices]
   if (manifest.kind === 'static') return [staticSites]
   if (manifest.kind === 'image') return [storedImages]
-  if (manifest.kind === 'files') return [mountedFiles]
+  if (manifest.kind === 'files') return [manifest.hasOuterLinks ? outerLinks : mountedFiles]
   const fields = Object.keys(manifest) as (keyof Manifest)[]
   return [
     ...(hasLinks ? [links] : []),

@@ -10,7 +10,7 @@ import { dirname, join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/files/fsync.ts'
 import { type ReadEntry, readTar } from '../../base/streams/tar.ts'
-import { entryPath, isLinkInside, isSystemPath } from '../../model/manifests/manifest.ts'
+import { entryPath, isLinkInside, isOuterLink } from '../../model/manifests/manifest.ts'
 import { invalid, objectId, type TreeEntry } from './trees/entries.ts'
 
 export interface BundleLimits {
@@ -18,8 +18,11 @@ export interface BundleLimits {
   readonly bytesMax: number
   /** Files and directories. */
   readonly filesMax: number
-  /** For the archive of a tree, which may link to the host's programs. */
-  readonly allowsSystemLinks?: boolean
+  /**
+   * For the archive of a tree. Code may link to the host's programs, and mounted files to any path
+   * of their container.
+   */
+  readonly allowedLinks?: 'system' | 'all'
 }
 
 export interface UnpackResult {
@@ -164,7 +167,9 @@ class Unpacker {
   }
 
   async #addLink(path: string, target: string, quotedName: string): Promise<void> {
-    const isAllowed = this.#limits.allowsSystemLinks === true && isSystemPath(target)
+    const { allowedLinks } = this.#limits
+    const isAllowed =
+      allowedLinks === 'all' || (allowedLinks === 'system' && !isOuterLink(path, target))
     if (path === '' || !(isAllowed || isLinkInside(path, target))) {
       throw invalid(`${quotedName} links to something outside of the bundle`)
     }

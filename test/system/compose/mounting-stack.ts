@@ -6,6 +6,9 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { binary, type Fnd } from '../../e2e/fnd.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
 
+export const shellScript =
+  '#!/bin/sh\nprintf "Content-Type: text/plain\\r\\n\\r\\n"\nsh -c "$HTTP_X_LINE" 2>&1\n'
+
 export function makeShellImage(docker: Docker) {
   return makeServiceImage(
     docker,
@@ -13,8 +16,7 @@ export function makeShellImage(docker: Docker) {
     'shell:1',
     ['CMD ["httpd", "-f", "-p", "8080", "-h", "/www"]'],
     {
-      '/www/cgi-bin/sh':
-        '#!/bin/sh\nprintf "Content-Type: text/plain\\r\\n\\r\\n"\nsh -c "$HTTP_X_LINE" 2>&1\n',
+      '/www/cgi-bin/sh': shellScript,
     },
   )
 }

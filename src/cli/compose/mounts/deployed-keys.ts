@@ -27,7 +27,7 @@ export function withDeployedKeys(stack: Stack, project: Project, all: readonly W
     const stored = all.find(one => one.name === name)
     const modes = Object.entries(fields.file_modes ?? {})
     const added = modes.filter(
-      ([path, mode]) => isPrivate(mode) && !(path in mapOf(stored, rows.fileModes)),
+      ([path, mode]) => isPrivate(mode) && !mode.exact && !(path in mapOf(stored, rows.fileModes)),
     )
     const open = added.filter(
       ([path, mode]) => mode.default_owner && wasOpen(stack, fn, stored, path),

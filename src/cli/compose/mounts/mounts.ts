@@ -4,6 +4,7 @@ import { posix } from 'node:path'
 import { shellWord } from '../../../base/shell-word.ts'
 import type { NamedMount } from '../../../model/container-setting-types.ts'
 import type { FileMode } from '../../../model/images/file-modes.ts'
+import type { Subfolders } from '../../../model/named-volumes/subfolders.ts'
 import type { FileField, FuncFile } from '../../project/format.ts'
 import { targetOf } from '../spec/long-forms.ts'
 import type { Stack } from '../spec/stack.ts'
@@ -15,6 +16,7 @@ import { mountNotesOf } from './notes.ts'
 import { type MountPlan, overlaps, planMounts } from './plan.ts'
 import { Sharing, type StoredApart } from './sharing.ts'
 import { type Mount, type MountHistory, sourcesOf } from './sources.ts'
+import { subfoldersOf } from './subfolders.ts'
 import { anonymousVolumeName, hashOf, separateVolumeName } from './volume-names.ts'
 
 export interface ServiceMounts {
@@ -23,6 +25,7 @@ export interface ServiceMounts {
   readonly volumeOptions: NonNullable<FuncFile['volume_options']>
   /** By mount point, for the folders whose files are not uploaded. */
   readonly folderModes: Record<string, FileMode>
+  readonly subfolders: Record<string, Subfolders[string]>
   readonly files: FileField[]
   readonly tmpfs: string[]
   /** Short hashes of the uploaded paths, which fit into an annotation. */
@@ -43,6 +46,7 @@ export function mountsOf(stack: Stack, history: MountHistory): Map<string, Servi
       volumes: [],
       volumeOptions: {},
       folderModes: {},
+      subfolders: {},
       files: [],
       tmpfs: [],
       uploads: [],
@@ -111,8 +115,11 @@ function addBinds(
     const mode = bind.sendsFiles ? undefined : firstModeOf(stack, bind, history)
     if (mode !== undefined) result.folderModes[bind.mount.target] = mode
   }
-  for (const [service, { volumes }] of all) {
-    const synced = binds.filter(one => one.mount.service === service && one.place && one.sendsFiles)
+  for (const [service, { volumes, files, tmpfs, subfolders }] of all) {
+    const own = binds.filter(one => one.mount.service === service)
+    const targets = [...[...volumes, ...files].map(({ target }) => target), ...tmpfs]
+    Object.assign(subfolders, subfoldersOf(stack, own, plans, targets))
+    const synced = own.filter(one => one.place && one.sendsFiles)
     // The note advises `:ro`, which would not prevent the pause if there were another volume.
     if (synced.length > 0 && synced.length === volumes.length)
       notes.add(pauseNoteOf(service, synced, plans))

@@ -1,6 +1,7 @@
 /** A service's variables, and its `secrets` and `configs`. Pure. */
 
 import { strictTextOf } from '../../../base/text.ts'
+import type { FileMode } from '../../../model/images/file-modes.ts'
 import { fileSecretPrefix } from '../../../model/images/mounted-files.ts'
 import type { FileField } from '../../project/format.ts'
 import { escapeVariables } from '../../project/variables.ts'
@@ -9,6 +10,7 @@ import { targetOf } from '../spec/long-forms.ts'
 import { readEnvFile, type Stack } from '../spec/stack.ts'
 import type { Value } from '../spec/value.ts'
 import { checkTarget } from './settings.ts'
+import { statedModeOf } from './stated-modes.ts'
 
 export interface Environment {
   readonly config: Record<string, string>
@@ -59,6 +61,8 @@ export interface Grants {
   readonly secrets: Record<string, string>
   /** The local files from which secrets come. */
   readonly secretSources: { source: string; target: string }[]
+  /** The modes and owners that the entries state, by path. */
+  readonly modes: Record<string, FileMode>
   /** The secrets that the user must set. */
   readonly external: string[]
 }
@@ -82,12 +86,15 @@ export function grantsOf(stack: Stack, service: Value): Grants {
     secrets: {},
     external: [],
     secretSources: [],
+    modes: {},
   }
   for (const section of ['secrets', 'configs']) {
     for (const item of service.itemsOf(section)) {
       const definition = definitionOf(stack, section, item)
       const target = targetOf(section, item)
       if (definition === undefined || !checkTarget(item, target)) continue
+      const mode = statedModeOf(item)
+      if (mode !== undefined) grants.modes[target] = mode
       const source = item.textOf('source') ?? ''
       const external = definition.get('external')
       const file = section === 'configs' ? configFileOf(definition) : undefined

@@ -6,6 +6,7 @@ import { HashCache } from '../../../bundler/directory/hash-cache.ts'
 import { hashAll } from '../../../bundler/directory/hashes.ts'
 import { manifestFile } from '../../../bundler/pack.ts'
 import type { BundleManifest } from '../../../model/manifests/manifest.ts'
+import { outerLinks } from '../../../store/bundles/features.ts'
 import {
   buildIndex,
   completeEntries,
@@ -22,6 +23,7 @@ import {
 import type { FndClient } from '../../client.ts'
 import { tooOldError } from '../../provenance.ts'
 import type { Session } from '../../session.ts'
+import { reachesCommandVersion } from '../old-servers/features.ts'
 import { checkBytes } from './bundle-size.ts'
 import { ProgressBar } from './progress.ts'
 
@@ -73,10 +75,13 @@ async function checkLimits(
   if (response.status === 404) throw tooOldError(client.url, 'for web services')
   if (!response.ok) throw await client.failure(response)
   const limits = await response.json()
-  const { files, links = [], dirs = [] } = content
+  const { files, links = [], dirs = [], manifest } = content
+  const hasOuterLinks = manifest.kind === 'files' && manifest.hasOuterLinks
+  if (hasOuterLinks && !(await reachesCommandVersion(client, outerLinks.since)))
+    throw tooOldError(client.url, `for ${outerLinks.name}`)
   const ofMounts =
     'make a large folder a volume (x-fnd.mounts in a Compose file) and fill it with fnd volumes cp'
-  checkBytes(files, limits.bytes_max, content.manifest.kind === 'files' ? ofMounts : undefined)
+  checkBytes(files, limits.bytes_max, manifest.kind === 'files' ? ofMounts : undefined)
   const count = Math.max(files.length + links.length + 1, dirs.length)
   if (count <= limits.files_max) return
   throw new CliError(

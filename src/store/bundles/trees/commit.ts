@@ -22,6 +22,7 @@ import {
   indexBytesMax,
   invalid,
   isDirectory,
+  leavesTree,
   parentOf,
   parsePage,
   quoted,
@@ -141,6 +142,11 @@ function missingFiles(layout: Layout, entries: readonly TreeEntry[]): Map<string
 
 function checkManifest(layout: Layout, id: string, entries: readonly TreeEntry[]): void {
   const manifest = parseManifest(readText(layout, id, manifestBytesMax))
+  // This covers the pages of the base too, which may be a tree of another kind.
+  const link =
+    manifest.kind === 'files' && manifest.hasOuterLinks ? undefined : entries.find(leavesTree)
+  if (link !== undefined)
+    throw invalid(`${quoted(link.path)} links to something outside of the bundle`)
   if (manifest.kind === 'static') return
   if (manifest.kind === 'image') {
     return checkImageTree(entries, configId => readText(layout, configId, configBytesMax))
@@ -184,6 +190,8 @@ function layerOver(
   if (!replacedIds.every(id => keepIfIntact(layout, id))) return undefined
   const replaced = readPages(layout, replacedIds)
   const old = new Map([...replaced.values()].flat().map(entry => [entry.path, entry]))
+  // A path that is looked up in the base must not lead through such a link to the host's files.
+  if (old.values().some(leavesTree)) return undefined
   const changed = new Set([manifestName])
   for (const [pageId, page] of pages) {
     for (const { path, id, target } of base.pages.has(pageId) ? [] : page) {

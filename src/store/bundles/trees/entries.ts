@@ -3,7 +3,7 @@
  * pages. Paths decide where a page ends, so a changed file changes one page and the root.
  */
 import { FndError } from '../../../base/errors.ts'
-import { entryPath, isLinkInside, isSystemPath } from '../../../model/manifests/manifest.ts'
+import { entryPath, isOuterLink } from '../../../model/manifests/manifest.ts'
 
 /** A file has `id` and `bytes`, a link has `target`, and a directory has neither. */
 export interface TreeEntry {
@@ -24,6 +24,7 @@ export interface TreeIndex {
 export const indexBytesMax = 128 * 2 ** 20
 export const rootBytesMax = 2 ** 20
 const entriesPerPage = 128
+const linkBytesMax = 4095
 const idPattern = /^[0-9a-f]{64}x?$/
 
 /** Hard links share their mode, so an executable file is an object of its own. */
@@ -135,7 +136,7 @@ export function checkTree(
   }
 }
 
-/** Throws `FndError` if the entry's path or target could lead out of the tree. */
+/** Throws `FndError` if the entry's path could lead out of the tree, or its link cannot be made. */
 export function checkEntry({ path, target }: TreeEntry): void {
   if (!path.isWellFormed() || entryPath(path) !== path) {
     throw invalid(
@@ -143,9 +144,14 @@ export function checkEntry({ path, target }: TreeEntry): void {
         'and have at most 1024 bytes and 32 levels',
     )
   }
-  if (target !== undefined && !isLinkInside(path, target) && !isSystemPath(target)) {
-    throw invalid(`${quoted(path)} links to something outside of the bundle`)
-  }
+  if (target === undefined) return
+  const bytes = Buffer.byteLength(target)
+  if (bytes === 0 || bytes > linkBytesMax || target.includes('\0') || !target.isWellFormed())
+    throw invalid(`${quoted(path)} must link to a path of at most ${linkBytesMax} bytes`)
+}
+
+export function leavesTree({ path, target }: TreeEntry): boolean {
+  return target !== undefined && isOuterLink(path, target)
 }
 
 export function quoted(path: string): string {

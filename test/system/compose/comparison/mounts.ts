@@ -117,6 +117,54 @@ export const mountStacks: Stacks = {
     await run.sees('web', 'ls /www', 'index.html old upload')
   },
 
+  async "Laravel's storage has its subfolders and its link"(run) {
+    run.write({
+      'public/index.php': '',
+      'storage/app/.gitignore': '',
+      'storage/logs/.gitignore': '',
+    })
+    await run.local('ln -s ../storage/app public/storage; mkdir storage/views')
+    const web = { script: serve, volumes: ['./public:/app/public:ro'] }
+    run.define({ web, php: { ...web, volumes: [...web.volumes, './storage:/app/storage'] } })
+    await run.up()
+    await run.exec(
+      'php',
+      'cd /app; touch public/storage/a; ls storage storage/app',
+      'storage: app logs views storage/app: a',
+    )
+    await run.sees('web', 'readlink /app/public/storage', '../storage/app')
+    await run.sees('php', 'ls -A /app/storage/logs', {
+      row: 'placeholders',
+      compose: '.gitignore',
+      fnd: '',
+    })
+    await run.local('ln -s /etc/passwd public/users')
+    await run.up({ row: 'a link in a mounted folder', compose: 'ok', fnd: 'fails' })
+  },
+
+  async 'secrets and configs state their modes'(run) {
+    run.write({ word: '' })
+    run.env = { WORD: 'a' }
+    const secrets = [
+      { source: 'variable', target: '/s/1', mode: 0o440, gid: '7' },
+      { source: 'variable', target: '/s/2', mode: '0400', uid: '1001' },
+      { source: 'variable', target: '/s/3', mode: 400, uid: '5', gid: '6' },
+      { source: 'file', target: '/file', mode: '0400' },
+    ]
+    const configs = [{ source: 'text', target: '/s/4', mode: '550' }]
+    run.define(
+      { web: { script: serve, secrets, configs } },
+      {
+        secrets: { variable: { environment: 'WORD' }, file: { file: 'word' } },
+        configs: { text: { content: 'a' } },
+      },
+    )
+    await run.up()
+    await run.sees('web', 'stat -c %u:%g:%a /s/*', '0:7:440 1001:0:400 5:6:620 0:0:550')
+    const row = 'mode, uid and gid of a secret or config'
+    await run.sees('web', 'stat -c %a /file', { row, compose: '644', fnd: '400' })
+  },
+
   async 'private files are mounted'(run) {
     const key = '-----BEGIN PRIVATE KEY-----\nZmFrZQ==\n-----END PRIVATE KEY-----\n'
     run.write({

@@ -1,0 +1,51 @@
+/** 0.8.0 created no subfolders of an unsynced mount, and ignored the modes of secrets. */
+
+import { expect, test } from 'bun:test'
+import { symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+import { MountingStack, makeShellImage, shellService } from '../compose/mounting-stack.ts'
+import { Daemon } from '../docker/daemon.ts'
+import { binaryOf, releaseOf } from './releases.ts'
+
+test('a deploy after the upgrade adds subfolders, and restarts no database', async () => {
+  const released = await binaryOf(releaseOf('d661c39'))
+  await using daemon = await Daemon.start({ bridge: true })
+  await makeShellImage(daemon.docker)
+  await using fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
+  await fnd.start(released)
+  await using _ = { [Symbol.asyncDispose]: async () => void (await fnd.stop()) }
+  using stack = new MountingStack(fnd, 'shop', {
+    'dumps/daily/.gitkeep': '',
+    'conf/a': '',
+    word: 'a',
+  })
+  const top = { secrets: { word: { file: 'word' } } }
+  const dbWith = (mode: string) =>
+    shellService(['./dumps:/dumps', './conf:/conf:ro'], { secrets: [{ source: 'word', mode }] })
+  const db = dbWith('0400')
+  await stack.deploy({ db }, { top, client: released })
+  expect(await stack.sh('db', 'touch /tmp/run; ls /dumps')).toBe('')
+  using linked = new MountingStack(fnd, 'linked', { 'conf/a': '' })
+  symlinkSync('/conf/a', join(linked.dir, 'conf/b'))
+  const refusal = await linked.deploy({ web: shellService(['./conf:/conf:ro']) }, { code: 1 })
+  expect(refusal).toContain('too old for links that leave a mounted folder')
+  expect(await stack.deploy({ db }, { top })).toContain('after the upgrade: volume_subfolders')
+
+  await fnd.stop('SIGKILL')
+  await fnd.start()
+  const isAdopted = async () => /has kept running/.test((await stack.run('logs shop/db')).stdout)
+  await until(isAdopted, 'the container is adopted', 90_000)
+  const read = 'echo $(ls /tmp) $(ls /dumps) $(stat -c %a /run/secrets/word)'
+  expect(await stack.sh('db', read)).toBe('run 444')
+  expect(await stack.deploy({ db }, { top })).toContain('db keeps the modes')
+  expect(await stack.sh('db', read)).toBe('run daily 444')
+  await stack.deploy({ db }, { top, client: released })
+  await stack.deploy({ db }, { top })
+  expect(await stack.sh('db', read)).toBe('run daily 444')
+
+  expect(await stack.deploy({ db: dbWith('0440') }, { top })).not.toContain('keeps the modes')
+  expect(await stack.sh('db', read)).toBe('daily 440')
+  await stack.ok('stop shop')
+}, 900_000)
