@@ -54,6 +54,7 @@ const sigkill = 9
 const removeTimeoutMs = 20_000
 const requestTimeoutMs = 5000
 const exitStatusWaitMs = 500
+const stoppedPattern = /stopped container|not running/
 const killTimeoutMs = 5000
 /** How long the daemon gets to kill a container that holds state, before fnd does so itself. */
 const hostKillAfterMs = 1000
@@ -349,7 +350,10 @@ export class Container {
       thaw.defer(() => this.#freezer.thaw())
     } catch (cause) {
       // A container that has just exited cannot be paused, but it writes nothing more either.
-      if (!(await resolvesWithin(systemClock, this.exited, exitStatusWaitMs))) throw cause
+      // A busy daemon reports the exit seconds after it has refused the pause for that reason.
+      const { message, detail = '' } = Object(cause)
+      const waitMs = stoppedPattern.test(message + detail) ? removeTimeoutMs : exitStatusWaitMs
+      if (!(await resolvesWithin(systemClock, this.exited, waitMs))) throw cause
     }
     return thaw
   }
