@@ -59,6 +59,7 @@ export const coreHelpers = [
   'src/model/deploys/attempts.ts',
   'src/model/deploys/combine.ts',
   'src/model/deploys/record.ts',
+  'src/model/named-volumes/wanted-files.ts',
   'src/model/routing/patterns.ts',
   ...['volume', 'named-volumes/layout', 'named-volumes/placement', 'named-volumes/subfolders'].map(
     name => `src/model/${name}.ts`,

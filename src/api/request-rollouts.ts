@@ -22,8 +22,13 @@ export class RequestRollouts {
     this.#request = request
   }
 
-  async propose(given: Command, state: Pick<State, 'propose'>): Promise<Outcome> {
-    const { command, fns, resultIds } = this.#service.plan(given)
+  /** With `joins`, the rollouts share the id of the request's earlier ones. */
+  async propose(
+    given: Command,
+    state: Pick<State, 'propose'>,
+    { joins = false } = {},
+  ): Promise<Outcome> {
+    const { command, fns, resultIds } = this.#service.plan(given, joins ? this.#id : undefined)
     const outcome = await state.propose(command)
     if (!outcome.ok) return outcome
     this.includeInCheck(resultIds)

@@ -12,6 +12,7 @@ export const noticeCodes = [
   'deploy-overlap',
   'disk-counts-as-memory',
   'files-adopted',
+  'files-changed',
   'files-discarded',
   'files-set-aside',
   'first-start-failed',

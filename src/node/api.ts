@@ -27,6 +27,7 @@ import { releasesApi } from '../api/deploy/releases.ts'
 import { type RecentTrial, singleDeploysApi } from '../api/deploy/single-routes.ts'
 import { makeSnapshotBeforeJobs } from '../api/deploy/snapshots.ts'
 import { treesApi } from '../api/deploy/trees.ts'
+import { WantedFilesControl } from '../api/deploy/wanted-files.ts'
 import { deployRecordsApi } from '../api/deploy-records/routes.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { execApi } from '../api/functions/exec.ts'
@@ -186,6 +187,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     rollouts: deps.rollouts,
     groups: deps.groups,
     drainMembers: (node: number) => exec.volumes.drainMembers(node),
+    wantedFiles: new WantedFilesControl(cluster, exec.volumes),
     runReleases: async (...[plan, writer]: Parameters<RunReleases>) => {
       const fns = await deps.groups.orderReleases(plan.app.id, plan.fns)
       return deps.processes.runReleases({ ...plan, fns }, writer)

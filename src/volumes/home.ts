@@ -212,6 +212,11 @@ export class Home {
     return done.finally(() => this.advance())
   }
 
+  /** Runs a task between two snapshots, while no service starts and no files are copied in. */
+  withoutStarts(task: () => Promise<void>): Promise<void> {
+    return this.#volumeLock.run(() => this.gate.withoutStarts(task))
+  }
+
   async #closeFor(
     work: ExclusiveWork | 'release',
     only: readonly string[] | undefined,

@@ -19,11 +19,13 @@ import type { Evacuation } from './evacuation.ts'
 import { VolumeMembers } from './members.ts'
 import type { NodeVolumes, NodeVolumesDeps } from './node-volumes.ts'
 import type { OperatorCommands } from './operator-commands.ts'
+import type { ChangedService, FileRefresher } from './sync/refresher.ts'
 
 interface Loaded {
   readonly service: NodeVolumes
   readonly operations: OperatorCommands
   readonly evacuation: Evacuation
+  readonly refresher: FileRefresher
 }
 
 export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
@@ -155,6 +157,11 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     await home?.snapshot(routine).catch(ignoreOperational)
   }
 
+  /** Gives the mounts of these functions their wanted files. Rejects with `FndError`. */
+  async refreshFiles(fnIds: readonly string[]): Promise<ChangedService[]> {
+    return fnIds.length === 0 ? [] : (await this.#load()).refresher.refresh(fnIds)
+  }
+
   /** For a backup: takes volumes of one app together. The result has an entry for each id. */
   async snapshotTogether(ids: readonly string[]): Promise<Map<string, StoredSnapshot | FndError>> {
     const { service, operations } = await this.#load()
@@ -193,9 +200,11 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
       const { NodeVolumes } = await import('./node-volumes.ts')
       const { OperatorCommands } = await import('./operator-commands.ts')
       const { Evacuation } = await import('./evacuation.ts')
+      const { FileRefresher } = await import('./sync/refresher.ts')
       const service = new NodeVolumes(deps, this.#members)
       const evacuation = new Evacuation(this.#cluster, service.view, service.placement)
-      this.#loaded = { service, evacuation, operations: new OperatorCommands(service) }
+      const refresher = new FileRefresher(service)
+      this.#loaded = { service, evacuation, refresher, operations: new OperatorCommands(service) }
       return this.#loaded
     })
     return this.#loading

@@ -34,16 +34,18 @@ export interface EarlierFiles {
   readonly uploads: { merge(spec: FnSpec, dir: string, gate: VolumeGate): Promise<void> }
 }
 
-/**
- * `dir` is the directory of an epoch, or a copy, for which `earlier` is omitted. Rejects with
- * `FndError`.
- */
+export interface MountOptions extends Pick<MountContext, 'isUnstored'> {
+  /** Omitted for a copy. */
+  readonly earlier?: EarlierFiles
+}
+
+/** `dir` is the directory of an epoch, or a copy. Rejects with `FndError`. */
 export async function mountOf(
   deps: MountDeps,
   spec: FnSpec,
   dir: string,
   gate: VolumeGate,
-  earlier?: EarlierFiles,
+  { earlier, isUnstored }: MountOptions,
 ): Promise<VolumeMount> {
   const pass = gate.pass(spec.fnName, stopTimeoutMsOf(spec), spec.volume)
   const hash = /^bundle:(.*)/.exec(spec.image)?.[1]
@@ -91,7 +93,8 @@ export async function mountOf(
     }
     for (const one of dirs) await prepare(one, owner)
     if (named.length > 0) await earlier?.uploads.merge(spec, dir, gate)
-    await prepareNamed(deps, { spec, dir, gate, points: [...dirs, ...named, ...others] }, named)
+    const points = [...dirs, ...named, ...others]
+    await prepareNamed(deps, { spec, dir, gate, points, isUnstored }, named)
   }
   return {
     dirs: [...dirs, ...named],

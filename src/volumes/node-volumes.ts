@@ -12,6 +12,7 @@
  *   OperatorCommands   Carries out `fnd volumes`, mostly by changing a row and awaiting the result.
  *   Adoption           Gives a new path the files that running instances have written there.
  *   UploadTakeover     Does the same for a named volume that replaces mounted files.
+ *   FileRefresher      Applies the project's wanted files when no service starts to do so.
  *   Directories        Takes and unpacks snapshots, in threads.
  *   SpaceGuard         Stops apps that fill the disk, if `Reclaimer` cannot free enough.
  */
@@ -30,6 +31,7 @@ import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
 import type { ReleaseRoute } from '../exec/parts.ts'
 import type { Metrics } from '../metrics/metrics.ts'
+import { runsOnce } from '../model/images/service.ts'
 import { dirsByNameOf } from '../model/named-volumes/layout.ts'
 import { replicaGroupOf } from '../model/services/replica-groups.ts'
 import { placementSince, routine, type Volume } from '../model/volume.ts'
@@ -323,9 +325,9 @@ export class NodeVolumes implements AsyncDisposable {
     return this.#mountAt(home, spec)
   }
 
-  #mountAt({ first, gate }: Home, spec: FnSpec): Promise<VolumeMount> {
+  #mountAt({ first, gate }: Home, spec: FnSpec, isUnstored = false): Promise<VolumeMount> {
     const earlier = { adoption: this.#adoption, uploads: this.#uploads }
-    return mountOf(this.deps, spec, this.dirs.dirOf(first), gate, earlier)
+    return mountOf(this.deps, spec, this.dirs.dirOf(first), gate, { earlier, isUnstored })
   }
 
   async alone<T>(route: ReleaseRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
@@ -338,7 +340,7 @@ export class NodeVolumes implements AsyncDisposable {
     return home.runCommand(names, spec.volume?.version, async () => {
       if (spec.volume) await this.users.waitForStopped(spec.volume, home.gate)
       await this.space.protectLogFromCommand(home)
-      return run(await this.#mountAt(home, spec))
+      return run(await this.#mountAt(home, spec, !runsOnce(route.fn)))
     })
   }
 
@@ -357,7 +359,7 @@ export class NodeVolumes implements AsyncDisposable {
     const gate = new VolumeGate()
     this.space.trials.add(gate)
     try {
-      return await start(await mountOf(this.deps, spec, scratch.dir, gate))
+      return await start(await mountOf(this.deps, spec, scratch.dir, gate, { isUnstored: true }))
     } finally {
       this.space.trials.delete(gate)
     }

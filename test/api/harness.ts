@@ -24,6 +24,7 @@ import { registriesApi } from '../../src/api/deploy/registries.ts'
 import { releasesApi } from '../../src/api/deploy/releases.ts'
 import { type RecentTrial, singleDeploysApi } from '../../src/api/deploy/single-routes.ts'
 import { treesApi } from '../../src/api/deploy/trees.ts'
+import { WantedFilesControl } from '../../src/api/deploy/wanted-files.ts'
 import { deployRecordsApi } from '../../src/api/deploy-records/routes.ts'
 import { redisApi } from '../../src/api/functions/redis.ts'
 import { rolloutsApi } from '../../src/api/functions/rollouts.ts'
@@ -286,6 +287,10 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     recordFailedTrial: () => undefined,
     recentTrials: new RecentTrials<RecentTrial>(),
     snapshotBeforeJobs: async () => undefined,
+    wantedFiles: new WantedFilesControl(
+      { ...common, store, readBarrier: lone.readBarrier },
+      { refreshFiles: async () => [] },
+    ),
     runReleases: () => Promise.resolve({ event: 'done' as const }),
     groups: { awaitedByDrainOf: async () => [], findDown: async () => new Map() },
     drainMembers: async () => undefined,

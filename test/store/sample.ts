@@ -195,6 +195,13 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
   'deploy-attempt.settle': { type: 'deploy-attempt.settle', appId: 'a', id: 'other', target: '' },
   'deploy-lock.release': { type: 'deploy-lock.release', app: 'a', id: 'other' },
   'deploy.record': { type: 'deploy.record' },
+  'files.set': {
+    type: 'files.set',
+    appId: 'a',
+    sources: [
+      { volume: 'v', subpath: '', service: 'f', target: '/v', bundle: 'b', covered: ['c'] },
+    ],
+  },
   'state.check': { type: 'state.check' },
   'fn.restart': { type: 'fn.restart', id: 'f', atMs: 5, stopsFirst: false },
   'rollout.workers': {

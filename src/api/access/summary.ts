@@ -98,6 +98,8 @@ function describeOther(state: Reads, names: Names, step: Command): Description {
       const object = step.type === 'secrets.prepare' ? step.name : names.fn(step.fnId)
       return { app: names.app(step.appId), object, summary }
     }
+    case 'files.set':
+      return { app: names.app(step.appId), object: '', summary: 'mounted files changed' }
     case 'registry.set':
       return { app: names.app(step.login.appId), object: step.login.host, summary: '' }
     case 'registry.delete':

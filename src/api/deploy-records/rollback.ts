@@ -13,12 +13,13 @@ import type { App } from '../../model/objects.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { RollbackInput } from '../../wire/deploys.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
+import type { WantedFilesDeps } from '../deploy/wanted-files.ts'
 import type { SecretsDeps } from '../projects/secrets.ts'
 import { readRollbackTargets, readWithFailedTries } from './history.ts'
 import { markRequest } from './marks.ts'
 import { impossible, RollbackPlan } from './rollback-plan.ts'
 
-type Deps = WithAdminRequest<AdminDeps & SecretsDeps>
+type Deps = WithAdminRequest<AdminDeps & SecretsDeps & WantedFilesDeps>
 
 export interface Rollback {
   /** Its number is 0 for an attempt that leaves nothing to undo. */
@@ -55,7 +56,7 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
       `warning: this skips deploy ${number}, which ran a job but changed no service, ` +
         `and undoes deploy ${undone.number}`,
     )
-  const { commands } = plan
+  const commands = [...plan.commands, ...deps.wantedFiles.planRollback(app.id, targets)]
   if (commands.length > batchMax)
     throw impossible(`a rollback can make at most ${batchMax} changes; deploy the earlier files`)
   const first = targets.at(-1)?.number ?? Infinity
@@ -75,6 +76,7 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
     const audit = targets.length === 0 ? adminRequest.audit() : undefined
     await adminRequest.proposeAttempt({ type: 'deploy-attempt.settle', ...settled }, audit)
   }
+  if (commands.length > 0) await deps.wantedFiles.afterRollback(adminRequest, app.id)
   return result
 }
 

@@ -7,6 +7,7 @@ import type { WireDeployRecord } from '../../wire/versions.ts'
 import { requireApp, withAdminRequest } from '../admin.ts'
 import { deployIdOf } from '../deploy/deploy-id.ts'
 import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
+import type { WantedFilesDeps } from '../deploy/wanted-files.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import type { SecretsDeps } from '../projects/secrets.ts'
@@ -15,7 +16,7 @@ import { rollBackApp } from './rollback.ts'
 import { RollbackPlan } from './rollback-plan.ts'
 
 export function deployRecordsApi(
-  shared: LockDeps & SecretsDeps & { readonly readBarrier: ReadBarrier },
+  shared: LockDeps & SecretsDeps & WantedFilesDeps & { readonly readBarrier: ReadBarrier },
 ): RouteHandlers {
   const { state } = shared
   return {

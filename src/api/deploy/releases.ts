@@ -12,7 +12,7 @@ import type { ReleaseControl, ReleasePlan, RunReleases } from '../../processes/t
 import { asVersion } from '../../store/state/kinds/versions.ts'
 import type { ProjectInput, ReleaseEvent } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
-import { withAdminRequest } from '../admin.ts'
+import { type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import { missingNodesHeader } from '../cluster/queried-nodes.ts'
 import { recordAttempt, recordCompletion, recordJob } from '../deploy-records/marks.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -91,6 +91,25 @@ function jobsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePlan {
   return { app, fns }
 }
 
+/** For a deploy that ends with its command, because that has failed or the client has gone. */
+async function putFilesBack(
+  { releases, wantedFiles, adminRequest }: WithAdminRequest<Deps>,
+  plan: ReleasePlan,
+  lockId: string | undefined,
+  writer: LineWriter<ReleaseEvent>,
+): Promise<void> {
+  const say = (text: string): void => writer.write({ event: 'output', text: `fnd: ${text}\n` })
+  // Another job that is still running needs its files, and the deploy may repeat this one after it.
+  if (joinLists(await releases.list(plan.app.name)).length > 0) return
+  try {
+    if (await wantedFiles.putBack(adminRequest, plan, lockId))
+      say('the mounted folders have their former files again')
+  } catch (error) {
+    if (!(error instanceof FndError)) throw error
+    say(`warning: the mounted folders may still have the new files: ${error.message}`)
+  }
+}
+
 /** Reports every failure as an event. `makePlan` is called when the app's lock is held. */
 async function runUnderLock(
   deps: Deps,
@@ -111,7 +130,9 @@ async function runUnderLock(
     })
     // A revoked lock ends the waits before a command, as a client that has gone does.
     const ended = AbortSignal.any([signal, lost])
+    if (jobs) await deps.wantedFiles.beforeJobs(own.adminRequest, plan, jobs)
     const end = await deps.runReleases(plan, withSignal(writer, ended))
+    if (end.event !== 'done' || ended.aborted) await putFilesBack(own, plan, id, writer)
     if (jobs) {
       // A failure is recorded again, because another job may have ended the attempt meanwhile.
       const isDone = end.event === 'done' && !ended.aborted

@@ -17,6 +17,7 @@ import {
 } from '../../store/state/kinds/versions.ts'
 import type { WireVersion } from '../../wire/versions.ts'
 import { type AdminDeps, publicBase, requireFn } from '../admin.ts'
+import type { WantedFilesDeps } from '../deploy/wanted-files.ts'
 import {
   differingSecrets,
   olderImageWarning,
@@ -26,10 +27,11 @@ import {
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
 
-export type VersionDeps = AdminDeps & {
-  readonly secrets: Signer
-  readonly readBarrier: ReadBarrier
-}
+export type VersionDeps = AdminDeps &
+  WantedFilesDeps & {
+    readonly secrets: Signer
+    readonly readBarrier: ReadBarrier
+  }
 
 export function versionsApi(deps: VersionDeps): RouteHandlers {
   const { state, clock, config, readBarrier } = deps
@@ -53,8 +55,10 @@ export function versionsApi(deps: VersionDeps): RouteHandlers {
       const command: Command = secrets
         ? { type: 'batch', commands: [step, secrets, secretNamesStepOf(fn, secrets)] }
         : step
-      const outcome = await deps.guard.adminRequestOf(request).propose(command)
+      const adminRequest = deps.guard.adminRequestOf(request)
+      const outcome = await adminRequest.propose(command)
       if (!outcome.ok) throw new FndError(outcome.code)
+      await deps.wantedFiles.afterSwitch(adminRequest, fn)
       return list(requireFn(state, fn.id), request)
     },
   }

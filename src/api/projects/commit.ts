@@ -58,6 +58,7 @@ export async function commitProject(
   const plan = await proposePlan(deps, () => new Plan(deps, input, { servesHttp, ids }))
   await recordSources(deps, input)
   await recordCompletion(deps, input)
+  await deps.wantedFiles.afterDeploy(deps.adminRequest, plan.fns)
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
   if (plan.changedFns.length === 0) await deps.adminRequest.reviewUnchanged(plan.app.id)
   // The versions are read now, because a later change may replace them while the services start.

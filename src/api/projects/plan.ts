@@ -2,6 +2,7 @@
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
 import { deployRecordsSince } from '../../model/deploys/record.ts'
+import { runsOnce } from '../../model/images/service.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { hasPrivatePorts } from '../../model/private-ports.ts'
@@ -54,7 +55,7 @@ import {
   widenToPrefix,
 } from './default-trigger.ts'
 import { planSecrets, type SecretsDeps, withSecretNames } from './secrets.ts'
-import { findRenamed, planVolumes, retirementOf } from './volumes.ts'
+import { findRenamed, planFiles, planVolumes, retirementOf } from './volumes.ts'
 
 type PlanDeps = WithAdminRequest<AdminDeps & EnvironmentDeps & SecretsDeps>
 
@@ -111,9 +112,8 @@ export class Plan {
     checkUniqueNames(input.functions, 'functions')
     const appId = this.app.id
     const stored = deps.state.fns({ appId }, all)
-    for (const wanted of known.onlyTriggers
-      ? input.functions
-      : planVolumes(deps.state, input, stored)) {
+    const volumes = known.onlyTriggers ? undefined : planVolumes(deps.state, input, stored)
+    for (const wanted of volumes?.functions ?? input.functions) {
       const { name } = wanted
       try {
         const [old] = deps.state.fns({ appId, name }, all)
@@ -131,6 +131,14 @@ export class Plan {
       for (const fn of stored) if (!names.has(fn.name)) this.#removeFn(fn)
     } else for (const pair of this.renamed) this.#stopRenamed(...pair)
     if (!input.is_single) this.#checkAddresses()
+    // A dry run has uploaded no files.
+    if (volumes === undefined || input.dry_run) return
+    const isRemoved = ({ id }: Fn) => this.#removals.some(one => 'id' in one && one.id === id)
+    const staying = stored.filter(fn => !isRemoved(fn)).map(({ name }) => name)
+    // A job gets its files when it runs, which a failure of this step would prevent.
+    const present = this.fns.filter(fn => !runsOnce(fn))
+    const others = [...this.fns.filter(runsOnce), ...volumes.others]
+    this.#writes.push(...planFiles(deps.state, appId, { present, others, staying }))
   }
 
   get newIds(): NewIds {

@@ -4,7 +4,14 @@ import { namedMounts } from '../../model/container-setting-types.ts'
 import { functionSettings } from '../../model/function-settings.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import type { ChangedService } from '../../model/named-volumes/wanted.ts'
-import type { Fn } from '../../model/objects.ts'
+import {
+  areSame,
+  type DeployStep,
+  filesAfterStep,
+  type Service,
+  wantedFilesSince,
+} from '../../model/named-volumes/wanted-files.ts'
+import type { Annotations, Fn } from '../../model/objects.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { annotationKeyOf } from '../../model/setting.ts'
 import {
@@ -24,34 +31,64 @@ import { withRemovals } from './compare.ts'
 const { args, entrypointArgs } = functionSettings.service
 const commandKeys = [args, entrypointArgs].map(annotationKeyOf)
 
-/** Returns the request's functions with their layouts. Throws `FndError` to refuse the project. */
+export interface PlannedVolumes {
+  /** The request's functions with their layouts. */
+  readonly functions: readonly ProjectFn[]
+  /** The services with volumes that other requests of the deploy bring, as they will be. */
+  readonly others: readonly Service[]
+}
+
+/** Throws `FndError` to refuse the project. */
 export function planVolumes(
   state: Pick<Reads, 'volumes'>,
   input: ProjectInput,
   stored: readonly Fn[],
-): readonly ProjectFn[] {
+): PlannedVolumes {
   const changed = allFunctionsOf(input)
     .map((wanted): ChangedService => {
       const old = stored.find(({ name }) => name === wanted.name)
       const { annotations = {} } = input.prune && old ? withRemovals(wanted, old) : wanted
-      const patch = Object.entries(annotations).map(([key, value]) => [key, JSON.stringify(value)])
       return {
         name: wanted.name,
         image: wanted.image || (old?.image ?? ''),
-        annotations: mergeAnnotations(old?.annotations ?? {}, Object.fromEntries(patch)),
+        annotations: patched(old?.annotations ?? {}, annotations),
         setsPaths: volumesSetting in annotations,
       }
     })
     .filter(({ annotations }) => mayUseVolumes(annotations))
-  if (changed.length === 0) return input.functions
+  if (changed.length === 0) return { functions: input.functions, others: [] }
   const assigned = assignVolumes(
     { name: input.name, services: stored, volumes: state.volumes() },
     changed,
   )
-  return input.functions.map(fn => ({
+  const functions = input.functions.map(fn => ({
     ...fn,
     annotations: { ...fn.annotations, ...assigned.get(fn.name) },
   }))
+  const others = changed
+    .filter(({ name }) => !functions.some(fn => fn.name === name))
+    .map(({ name, annotations }) => ({
+      name,
+      annotations: patched(annotations, assigned.get(name) ?? {}),
+    }))
+  return { functions, others }
+}
+
+function patched(stored: Annotations, given: Readonly<Record<string, unknown>>): Annotations {
+  const patch = Object.entries(given).map(([key, value]) => [key, JSON.stringify(value)])
+  return mergeAnnotations(stored, Object.fromEntries(patch))
+}
+
+/** The command that gives the synced volumes the files of this step, unless they have them. */
+export function planFiles(
+  state: Pick<Reads, 'clusterVersion' | 'wantedFiles'>,
+  appId: string,
+  step: DeployStep,
+): ObjectCommand[] {
+  if (state.clusterVersion() < wantedFilesSince) return []
+  const wanted = state.wantedFiles(appId)
+  const sources = filesAfterStep(wanted, step)
+  return areSame(sources, wanted) ? [] : [{ type: 'files.set', appId, sources }]
 }
 
 /**

@@ -25,6 +25,6 @@ export const isSyncReport = is.object({
   /** The files that both the project and a service have changed. */
   conflicts: is.object(fileList),
   events: is.array(isSyncEvent),
-  /** The mounts, as `service:target`, whose files another service's version has changed since. */
+  /** The mounts, as `service:target`, whose files have changed since their service started. */
   overridden: is.array(is.text),
 })

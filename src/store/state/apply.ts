@@ -6,6 +6,7 @@
 import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import { type Command, type ObjectCommand, stepsIn } from './commands.ts'
+import { prepareWantedFiles } from './deploys/file-tracker.ts'
 import { prepareDeployRecord } from './deploys/recorder.ts'
 import { conflict, done } from './kind.ts'
 import type { Audit, AuditWriter } from './kinds/audit.ts'
@@ -25,11 +26,14 @@ export function apply(tx: Tx, command: Command, writer: AuditWriter): Applied {
   if (lockId !== undefined && !isLockHeld(tx, lockId)) return conflict('deploy-lock-lost')
   const changeRollouts = prepareRolloutChanges(tx, command)
   const recordDeploy = prepareDeployRecord(tx, command)
+  const updateWantedFiles = prepareWantedFiles(tx, command)
   const applied =
     audit === undefined ? applyChange(tx, command) : applyAudited(tx, command, audit, writer)
-  if (applied.outcome.ok) recordDeploy?.()
-  if (changeRollouts === undefined || !applied.outcome.ok) return applied
-  return { outcome: applied.outcome, changes: [...applied.changes, ...changeRollouts()] }
+  if (!applied.outcome.ok) return applied
+  recordDeploy?.()
+  const ofRollouts = changeRollouts?.()
+  updateWantedFiles?.()
+  return ofRollouts ? { ...applied, changes: [...applied.changes, ...ofRollouts] } : applied
 }
 
 function prepareRolloutChanges(tx: Tx, command: Command): (() => Change[]) | undefined {

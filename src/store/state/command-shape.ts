@@ -26,7 +26,7 @@ export function mayBeCommand(value: unknown): value is Command {
 }
 
 function isObjectCommand(value: unknown): boolean {
-  if (!is.anyObject(value) || !/^(?:app|fn|trigger|secrets)\./.test(String(value.type)))
+  if (!is.anyObject(value) || !/^(?:app|fn|trigger|secrets|files)\./.test(String(value.type)))
     return false
   return ruleOf(String(value.type)) !== undefined && mayBeCommand(value)
 }

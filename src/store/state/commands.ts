@@ -6,6 +6,7 @@ import type { RolloutStart } from './kinds/rollouts.ts'
 import type { PendingSecretsCommand, SecretsCommand } from './kinds/secrets.ts'
 import type { TriggerCommand } from './kinds/triggers.ts'
 import type { VersionCommand } from './kinds/versions.ts'
+import type { WantedFilesCommand } from './kinds/wanted-files.ts'
 import type { RowCommand } from './kinds.ts'
 
 export type { AppPatch } from './kinds/apps.ts'
@@ -28,13 +29,14 @@ export type Command = (
   readonly deploy?: DeployMark
 }
 
-/** Changes of Fn's objects, and of their secrets. */
+/** Changes of Fn's objects, and of their secrets and mounted files. */
 export type ObjectCommand =
   | AppCommand
   | FnCommand
   | TriggerCommand
   | VersionCommand
   | SecretsCommand
+  | WantedFilesCommand
   /** Only the rollback of an app has this step, since version 11. */
   | PendingSecretsCommand
 

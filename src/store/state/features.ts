@@ -111,15 +111,27 @@ export function featuresOf(command: Command, objects: Objects): Feature[] {
   ]
 }
 
-/** The images that the command gives to functions. The bundles in their settings count too. */
-export function newImagesOf(command: Command, objects: Objects): string[] {
+/**
+ * The images that the command gives to functions. The bundles in their settings count too, and
+ * those that it gives to synced volumes.
+ */
+export function newImagesOf(
+  command: Command,
+  objects: Objects & Pick<Reads, 'wantedFiles'>,
+): string[] {
   const writes = stepsIn(command).flatMap(step => writesOf(step, objects))
-  return writes.flatMap(write => {
+  const ofVolumes = stepsIn(command).flatMap(step => {
+    if (step.type !== 'files.set') return []
+    const known = objects.wantedFiles(step.appId).map(({ bundle }) => bundle)
+    return step.sources.flatMap(({ bundle }) => (known.includes(bundle) ? [] : `bundle:${bundle}`))
+  })
+  const ofFns = writes.flatMap(write => {
     const known = bundlesInSettings(write.old ?? {})
     const added = bundlesInSettings(write.fields).filter(hash => !known.includes(hash))
     const images = [changedValue(write, 'image'), ...added.map(hash => `bundle:${hash}`)]
     return images.filter(image => image !== undefined)
   })
+  return [...ofFns, ...ofVolumes]
 }
 
 function writesOf(command: Command, objects: Objects): Write[] {

@@ -33,6 +33,7 @@ import { untriedVersions } from './kinds/untried-versions.ts'
 import { uploads } from './kinds/uploads.ts'
 import { versions } from './kinds/versions.ts'
 import { volumes } from './kinds/volumes.ts'
+import { wantedFiles } from './kinds/wanted-files.ts'
 import { webhook } from './kinds/webhook.ts'
 import type { Rows } from './rows.ts'
 
@@ -69,6 +70,7 @@ const kinds = [
   deployRecords,
   deployAttempts,
   versionSecrets,
+  wantedFiles,
 ] as const satisfies readonly Kind[]
 
 type AnyKind = (typeof kinds)[number]

@@ -28,9 +28,15 @@ const ofRemoved = selectBundles('record_id', removed, 'change', '$.before.fn.ann
 /** A table of `record_id` and `bundle`, for removed functions that a rollback can bring back. */
 export const removedReferencesSql = `(${ofRemoved.join(' UNION ALL ')})`
 
+/** A table of `app_id` and `bundle`, for the files that synced volumes have, or can go back to. */
+export const wantedReferencesSql = `(
+  SELECT app_id, '${prefix}' || json_extract(value, '$.bundle') AS bundle
+  FROM wanted_files, json_each(CASE WHEN json_valid(sources) THEN sources ELSE '[]' END))`
+
 /** This query also runs on snapshots. */
 export const imagesSql = `SELECT bundle AS image FROM ${referencesSql} WHERE bundle NOT NULL
-  UNION SELECT bundle FROM ${removedReferencesSql} WHERE bundle NOT NULL`
+  UNION SELECT bundle FROM ${removedReferencesSql} WHERE bundle NOT NULL
+  UNION SELECT bundle FROM ${wantedReferencesSql} WHERE bundle NOT NULL`
 
 /** The hashes in the rows of `imagesSql`, sorted. */
 export function referencedBundles(rows: readonly { readonly image?: unknown }[]): string[] {

@@ -3,7 +3,14 @@
 import { assert, FndError } from '../../base/errors.ts'
 import { removeTree } from '../../exec/files/remove-tree.ts'
 import { finishFill } from '../filling.ts'
-import { applyProjectFiles, findSyncWork, recheckConflicts } from '../sync/apply.ts'
+import {
+  applyProjectFiles,
+  findChangedMounts,
+  findSyncWork,
+  needsRefresh,
+  recheckConflicts,
+  refreshMounts,
+} from '../sync/apply.ts'
 import { mergeUpload } from '../uploads/merge.ts'
 import { copyHeldDir } from './adopt.ts'
 import {
@@ -66,6 +73,9 @@ const tasks = {
   findSyncWork,
   recheckConflicts,
   applyProjectFiles,
+  needsRefresh,
+  refreshMounts,
+  findChangedMounts,
   mergeUpload,
   findOwner,
   findLargest,

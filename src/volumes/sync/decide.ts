@@ -73,3 +73,9 @@ export function isVisible(
 ): boolean {
   return isInside(path, subpath) && !covered.some(one => isInside(path, one))
 }
+
+/** Whether `present` can be what is left if overwriting `old` with `next` is interrupted. */
+export function isMixOf(present: Uint8Array, old: Uint8Array, next: Uint8Array): boolean {
+  if (present.length < old.length) return false
+  return present.every((byte, at) => byte === next[at] || byte === old[at])
+}

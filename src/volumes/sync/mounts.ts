@@ -2,21 +2,22 @@
  * Prepares the mounts that have the project's files or a subpath. The caller holds the gate's lock.
  */
 
-import { relative } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { readFilePermissions } from '../../exec/docker/service/file-permissions.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import type { MountPoint } from '../../exec/files/volume.ts'
 import { type ActiveMount, activeMountsOf } from '../../model/named-volumes/active.ts'
 import type { PlacedMount } from '../../model/named-volumes/layout.ts'
+import { pointsBelow } from '../../model/named-volumes/wanted-files.ts'
 import { membersOf, mountsOf, type StoredFn } from '../../model/volume-settings.ts'
 import { sourceOf } from '../directories.ts'
 import type { VolumeGate } from '../gate.ts'
 import type { MountDeps } from '../mount-deps.ts'
 import type { SyncRequest } from './apply.ts'
-import { isInside, joinPath } from './decide.ts'
+import { isInside } from './decide.ts'
 import type { MountPlace } from './project-files.ts'
 import { FileTree, nameOfText } from './tree.ts'
+import { findFilesToStartWith, viewOf } from './wanted.ts'
 
 export interface MountContext {
   readonly spec: FnSpec
@@ -25,6 +26,8 @@ export interface MountContext {
   readonly gate: VolumeGate
   /** All mounts of the container. */
   readonly points: readonly MountPoint[]
+  /** The start is a trial or a release command, which comes before its version is stored. */
+  readonly isUnstored?: boolean | undefined
 }
 
 /** The named volumes that this version of a service mounts. Rejects with `FndError`. */
@@ -42,9 +45,17 @@ export async function findActiveMounts(
 export function liveKeysOf(members: readonly StoredFn[], dir: string): string[] {
   return members.flatMap(route =>
     mountsOf(route).flatMap(one =>
-      one.dir === dir && one.isSynced ? `${route.fn.name}:${one.target}` : [],
+      one.dir === dir && one.isSynced ? keyOf(route.fn.name, one.target) : [],
     ),
   )
+}
+
+export function keyOf(service: string, target: string): string {
+  return `${service}:${target}`
+}
+
+export function mountedPathsOf(gate: VolumeGate, dir: string): string[] {
+  return gate.mounts.filter(one => one.dir === dir).map(one => nameOfText(one.subpath ?? ''))
 }
 
 export function placeOf(
@@ -52,22 +63,24 @@ export function placeOf(
   mount: PlacedMount,
 ): MountPlace {
   const { subpath = '', target, ignored = [] } = mount
-  const inner = points
-    .filter(({ path }) => path.startsWith(`${target}/`))
-    .map(({ path }) => relative(target, path))
-  const running = gate.mounts.filter(one => one.dir === mount.dir)
+  const inner = pointsBelow(
+    target,
+    points.map(({ path }) => path),
+  )
   return {
     source: sourceOf(dir, mount.dir),
-    subpath: nameOfText(subpath),
-    key: `${spec.fnName}:${target}`,
-    covered: [...inner, ...ignored].map(path => nameOfText(joinPath(subpath, path))).sort(),
-    mounted: running.map(one => nameOfText(one.subpath ?? '')),
+    ...viewOf(subpath, [...inner, ...ignored]),
+    key: keyOf(spec.fnName, target),
+    mounted: mountedPathsOf(gate, mount.dir),
     scratch,
     liveKeys: [],
   }
 }
 
-export function freezeWritersOf(gate: VolumeGate, { dir }: PlacedMount): Promise<AsyncDisposable> {
+export function freezeWritersOf(
+  gate: VolumeGate,
+  { dir }: Pick<PlacedMount, 'dir'>,
+): Promise<AsyncDisposable> {
   return gate.freezeWriters(other => other.dir === dir && !other.isReadOnly)
 }
 
@@ -85,27 +98,27 @@ export function freezeWritersAbove(
   })
 }
 
+/** Compares a mount with the wanted files, before its service starts. */
 export async function syncProjectFiles(
-  { cluster: { store }, dirs, exec: { docker } }: MountDeps,
+  { cluster, dirs, exec: { docker } }: MountDeps,
   context: MountContext,
   mount: ActiveMount,
 ): Promise<void> {
   const { syncedPath: path, target, isReadOnly } = mount
-  const { spec, gate } = context
+  const { spec, gate, isUnstored } = context
   const hash = spec.service?.files
   if (path === undefined || hash === undefined) return
-  const files = { treesDir: store.bundles.trees.layout.dir, hash, path }
-  const members = membersOf(spec.volume?.name ?? '', [...store.routes.all()])
+  const members = membersOf(spec.volume?.name ?? '', [...cluster.store.routes.all()])
   const image = await docker.images.ensure(spec)
   await using scratch = dirs.scratch(context.dir)
   const place = placeOf({ ...context, scratch: scratch.dir }, mount)
-  // The key changes with a deploy, a rollback and `fnd restart`, but not with a crash or a move.
-  const version = [spec.lastingKey, image.id].join()
+  const own = { hash, path, subpath: place.subpath, covered: place.covered }
   const request: SyncRequest = {
     ...place,
     liveKeys: liveKeysOf(members, mount.dir),
-    files,
-    version,
+    files: await findFilesToStartWith(cluster, spec.appId, mount.name, { own, isUnstored }),
+    // The key changes with a deploy, a rollback and `fnd restart`, but not with a crash or a move.
+    version: [spec.lastingKey, image.id].join(),
   }
   const work = await dirs.run('findSyncWork', request)
   if (work === undefined) return

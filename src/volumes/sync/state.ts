@@ -18,7 +18,7 @@ import {
   type SyncReport,
 } from '../../model/named-volumes/sync-report.ts'
 import { type Content, directory, isVisible } from './decide.ts'
-import { textOfName } from './tree.ts'
+import { nameOfText, textOfName } from './tree.ts'
 
 /** Cannot match the directory of a path, whose name is URL-encoded and so has no `#`. */
 const statePrefix = '#sync-'
@@ -34,6 +34,8 @@ export type AppliedMount = is.Infer<typeof isAppliedMount>
 const isAppliedMount = is.object({
   /** Changes with the service's files, and with everything else that decides their result. */
   version: is.text,
+  /** The id of the wanted files that the mount is known to show. 0.8.0 has not recorded it. */
+  wantedId: is.optional(is.text),
   /** The user that writes through the mount, as the container sees it. */
   uid: is.count,
   /** Changes with the modes and owners that the service states. */
@@ -43,8 +45,10 @@ const isAppliedMount = is.object({
   readers: is.array(is.tuple(isPath, is.count)),
   subpath: is.text,
   covered: is.array(is.text),
-  /** The result of `digestOf` after its files were applied. */
+  /** The result of `digestOf` when its service last started. */
   digest: is.text,
+  /** Its files have changed since then, even if they have changed back. */
+  hasChanged: is.optional(is.boolean),
 })
 
 const isBody = is.object({
@@ -84,10 +88,7 @@ export function readSyncReport(source: string): SyncReport | undefined {
 }
 
 export class SyncState {
-  /**
-   * By service and mount point, so that restarting an older version of one service does not undo
-   * the files of another.
-   */
+  /** By service and mount point. */
   readonly mounts = new Map<string, AppliedMount>()
   readonly base = new Map<string, BaseEntry>()
   /** The project's content at each path where a service's version was kept. */
@@ -120,11 +121,13 @@ export class SyncState {
       this.unfinished.changes.set(path, content ?? undefined)
   }
 
-  /** `isFound` means that the content was already in the volume, and has not been copied there. */
-  setBase(path: string, content: Content, subpath?: string, isFound = false): void {
+  /**
+   * `added` are subpaths of mounts that bring the path. `isFound` means that the content was
+   * already in the volume, and has not been copied there.
+   */
+  setBase(path: string, content: Content, added: readonly string[] = [], isFound = false): void {
     const isOfService = this.base.get(path)?.isOfService ?? (isFound && content !== directory)
-    const subpaths = new Set(this.base.get(path)?.subpaths)
-    if (subpath !== undefined) subpaths.add(subpath)
+    const subpaths = new Set([...(this.base.get(path)?.subpaths ?? []), ...added])
     if (content === undefined) this.base.delete(path)
     else this.base.set(path, { content, subpaths: [...subpaths], isOfService })
     this.conflicts.delete(path)
@@ -147,20 +150,39 @@ export class SyncState {
     if (mount !== undefined) this.mounts.set(key, { ...mount, version: '' })
   }
 
+  /** Call it before applying the files with this id, which may change what other mounts show. */
+  expectFiles(id: string): void {
+    for (const [key, mount] of this.mounts)
+      if (mount.wantedId !== id) this.mounts.set(key, { ...mount, wantedId: '' })
+  }
+
+  /** Makes the services that state modes for these new files apply them at their next start. */
+  invalidateModes(created: ReadonlySet<string>): void {
+    for (const [key, mount] of this.mounts)
+      if (mount.pathsWithMode.some(path => created.has(path)))
+        this.mounts.set(key, { ...mount, version: '', permissions: '' })
+  }
+
   addEvent(event: Pick<SyncEvent, 'kind' | 'saved_as'>, paths: readonly string[]): void {
     if (paths.length === 0) return
     const added = { ...event, id: crypto.randomUUID(), ...listOf(paths) }
     this.#events = [...this.#events, added].slice(-eventsMax)
   }
 
+  /** A deploy whose files have gone back must not say that it has removed these. */
+  forgetRemovals(created: ReadonlySet<string>): void {
+    const isBack = (path: string): boolean => created.has(nameOfText(path))
+    this.#events = this.#events.filter(one => one.kind !== 'removed' || !one.paths.every(isBack))
+  }
+
   /** The draft is written in `scratch`, so that no snapshot has it. */
   save(scratch: string): void {
+    const overridden = [...this.mounts].filter(([, one]) => this.digestOf(one) !== one.digest)
+    for (const [key, one] of overridden) this.mounts.set(key, { ...one, hasChanged: true })
     const report: SyncReport = {
       conflicts: listOf([...this.conflicts.keys()]),
       events: this.#events,
-      overridden: [...this.mounts].flatMap(([key, one]) =>
-        this.digestOf(one) === one.digest ? [] : key,
-      ),
+      overridden: overridden.map(([key]) => key),
     }
     const body = {
       mounts: [...this.mounts],

@@ -17,9 +17,9 @@ import {
 import { basename, dirname, join } from 'node:path'
 import { sqliteLogSuffixes } from '../../base/files/sqlite-file.ts'
 import { syncFileSystem } from '../disk/system.ts'
-import { openSyncState } from '../sync/apply.ts'
 import { directory, foreign, isSame, isVisible, joinPath, pathBelow } from '../sync/decide.ts'
 import { listProjectFiles, type MountPlace, type ProjectFiles } from '../sync/project-files.ts'
+import { openSyncState } from '../sync/recovery.ts'
 import type { SyncState } from '../sync/state.ts'
 import { FileTree, nameOfText, setOwner } from '../sync/tree.ts'
 
@@ -52,7 +52,7 @@ class Merge {
     this.#request = request
     this.#copy = new FileTree(request.copy)
     this.#volume = new FileTree(source)
-    this.#state = openSyncState(source, this.#volume)
+    this.#state = openSyncState(source, this.#volume, files?.treesDir)
     this.#uploaded = files === undefined ? new Map() : listProjectFiles(files, request)
     this.#isFirst = !this.#state.base.has(subpath)
   }
@@ -76,7 +76,8 @@ class Merge {
   #applyRemovals(): void {
     const { subpath, mounted } = this.#request
     for (const [path, content] of [...this.#uploaded].toReversed()) {
-      if (this.#isFirst && !this.#state.base.has(path)) this.#state.setBase(path, content, subpath)
+      if (this.#isFirst && !this.#state.base.has(path))
+        this.#state.setBase(path, content, [subpath])
       if (this.#copy.statsOf(pathBelow(path, subpath)) !== undefined) continue
       if (!mounted.includes(path) && isSame(this.#volume.contentOf(path), content))
         this.#volume.remove(path)
@@ -106,7 +107,7 @@ class Merge {
     if (isFree && !this.#isLogOfCollision(path)) {
       this.#volume.put(this.#draftOf(path, stats), path, mounted.includes(path))
       // The next sync then finds out whether the project has changed the same file.
-      if (isChanged) this.#state.setBase(path, uploaded, subpath)
+      if (isChanged) this.#state.setBase(path, uploaded, [subpath])
     } else if (isChanged && (present === foreign || !isSame(present, read()))) {
       const { dev, ino } = this.#volume.statsOf(path) ?? {}
       if (dev !== stats.dev || ino !== stats.ino) this.#collisions.add(path)

@@ -158,6 +158,8 @@ class Model {
         throw new Error(`${given.type} is tested in pending-fns.test.ts`)
       case 'deploy.record':
         throw new Error(`${given.type} is tested in api/deploy/records.test.ts`)
+      case 'files.set':
+        throw new Error(`${given.type} is tested in wanted-files.test.ts`)
       case 'certificate.set':
       case 'certificate.delete':
       case 'acme.account':

@@ -81,7 +81,7 @@ test('the commands within a batch are checked', () => {
   const fn = { ...oldFn, image: 'new', annotations: { 'fnd.io/schedule.daily': '{}' } }
   const batch: Command = { type: 'batch', commands: [{ type: 'fn.create', fn }] }
   expect(newer(batch)).toEqual(['several changes in one step: 4', 'schedules: 5'])
-  expect(newImagesOf(batch, objects)).toEqual(['new'])
+  expect(newImagesOf(batch, { ...objects, wantedFiles: () => [] })).toEqual(['new'])
 })
 
 test('a schedule that an older node would misread or refuse needs version 6', () => {

@@ -61,8 +61,7 @@ test('writes are shared, and outlast a crash, a deploy, a rollback and a backup'
   stack.write({ 'app/code': 'broken' })
   const job = { ...shellService(['./app:/app']), command: 'false', 'x-fnd': { run_once: true } }
   const web = { ...services.web, depends_on: ['job'] }
-  const failed = await stack.deploy({ ...services, job, web }, { code: 1 })
-  await stack.ok(String(/another service's version.*: fnd (.*)/.exec(failed)?.[1]))
+  expect(await stack.deploy({ ...services, job, web }, { code: 1 })).not.toContain('fnd restart')
   expect(await stack.sh('web', read)).toBe('1A1code old public')
   await stack.ok('backup saved')
   await stack.ok('stop shop')

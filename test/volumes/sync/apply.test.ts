@@ -16,9 +16,10 @@ test("a deploy and a rollback apply only the project's own changes", () => {
   const own = { 'old/saved': 'app', edited: 'app', same: '1' }
   volume.start({ same: '1', 'café/changed': '2', 'new/added': '2', edited: '1', deleted: '1' })
   expect(volume.read()).toEqual({ ...own, 'café/changed': '2', 'new/added': '2' })
+  expect(volume.events).toEqual(['removed old/gone'])
   volume.start(first)
   expect(volume.read()).toEqual({ ...own, 'café/changed': '1', 'old/gone': '1' })
-  expect([volume.conflicts, volume.events]).toEqual([[], ['removed old/gone', 'removed new/added']])
+  expect([volume.conflicts, volume.events]).toEqual([[], ['removed new/added']])
 })
 
 test("a service's version of a file stays, and is named until both sides agree", () => {
@@ -46,14 +47,72 @@ test('a file and a folder replace each other, unless a service has written there
   expect(volume.conflicts).toEqual(['c'])
 })
 
-test('a restart of a sibling with older files does not undo a deploy', () => {
+test('a start applies the wanted files, whichever service has brought them', () => {
   using volume = new SyncedVolume()
   volume.start({ a: '1' }, { key: 'worker' })
   volume.start({ a: '2' })
-  volume.start({ a: '1' }, { key: 'worker' })
-  expect([volume.read(), volume.overridden]).toEqual([{ a: '2' }, ['worker']])
-  volume.start({ a: '1' })
-  expect(volume.overridden).toEqual([])
+  expect(volume.overridden).toEqual(['worker'])
+  volume.restart({ key: 'worker' })
+  expect([volume.read(), volume.overridden]).toEqual([{ a: '2' }, []])
+})
+
+test('a job gets its files again after another mount has put the former ones back', () => {
+  using volume = new SyncedVolume()
+  const [first, second] = [{ '001': 'old' }, { '001': 'old', '002': 'new' }]
+  volume.start(first)
+  volume.start(second, { key: 'job' })
+  volume.start(first)
+  expect(volume.read()).toEqual(first)
+  volume.start(second, { key: 'job' })
+  expect(volume.read()).toEqual(second)
+})
+
+test('running services get the wanted files, and those whose files have changed are named', () => {
+  using volume = new SyncedVolume()
+  volume.start({ x: '1' }, { key: 'front', subpath: 'conf' })
+  const first = { a: '1', gone: '1', 'conf/x': '1' }
+  volume.start(first)
+  volume.start({ a: '2', added: '2', 'conf/x': '1' }, { key: 'job' })
+  volume.write({ upload: 'app' })
+  volume.want(first)
+  expect(volume.refresh('web', 'front', 'never-started')).toEqual([
+    { key: 'web', differs: false },
+    { key: 'job', differs: true },
+  ])
+  expect(volume.read()).toEqual({ ...first, upload: 'app' })
+  volume.restart()
+  expect(volume.refresh('web').map(({ key }) => key)).toEqual(['job'])
+})
+
+test('a private file that comes back gets its mode at the next start of its service', () => {
+  using volume = new SyncedVolume()
+  const options = { permissions: [{ path: '/site/key', mode: 0o600 }] }
+  volume.start({ key: '1' }, options)
+  volume.start({ a: '2' }, { key: 'job' })
+  volume.want({ key: '1' })
+  volume.refresh('web')
+  volume.restart(options)
+  expect(statSync(join(volume.source, 'key')).mode & 0o777).toBe(0o600)
+})
+
+test.each([
+  ['in the middle', 'NEW is a long text', 'NEW ONE'],
+  ['before the truncation', 'NEW ONE long text!', 'NEW ONE'],
+  ['and then written by a service', 'NEW by the service', 'NEW by the service'],
+])('an overwrite that was interrupted %s', (_, left, result) => {
+  using volume = new SyncedVolume()
+  const options = { subpath: 'conf', mounted: ['conf'] }
+  volume.start({ '': left.includes('!') ? 'old one long text!' : 'old is a long text' }, options)
+  volume.want({ '': 'NEW ONE' }, options)
+  const state = new SyncState(volume.source)
+  state.unfinished = {
+    subpath: 'conf',
+    changes: new Map([['conf', Bun.SHA256.hash('NEW ONE', 'hex')]]),
+  }
+  state.save(volume.dir)
+  volume.write({ conf: left })
+  volume.restart(options)
+  expect([volume.read().conf, volume.conflicts]).toEqual([result, left === result ? ['conf'] : []])
 })
 
 test("a service's file stays, although the project has had a copy of it for a while", () => {

@@ -5,11 +5,14 @@ import { dirname, join } from 'node:path'
 import { buildIndex, completeEntries, objectId } from '../../../src/store/bundles/trees/entries.ts'
 import {
   applyProjectFiles,
+  findChangedMounts,
   findSyncWork,
+  needsRefresh,
   recheckConflicts,
+  refreshMounts,
 } from '../../../src/volumes/sync/apply.ts'
 import type { MountUsers } from '../../../src/volumes/sync/owners.ts'
-import type { MountPlace } from '../../../src/volumes/sync/project-files.ts'
+import type { FilesVersion, MountPlace } from '../../../src/volumes/sync/project-files.ts'
 import { readSyncReport } from '../../../src/volumes/sync/state.ts'
 import { FileTree, textOfName } from '../../../src/volumes/sync/tree.ts'
 import { mergeUpload } from '../../../src/volumes/uploads/merge.ts'
@@ -24,15 +27,42 @@ export function writeFiles(dir: string, files: Files) {
   }
 }
 
+type Source = FilesVersion['sources'][number] & { key: string }
+
 export class SyncedVolume {
   readonly dir = mkdtempSync(join(tmpdir(), 'fnd-sync-'))
   readonly source = join(this.dir, 'site')
 
-  /** Does what the start of a service with these files does. */
+  #sources: Source[] = []
+
+  /** Puts these files first among the wanted ones, as the deploy of one service does. */
+  want(project: Files, options: Partial<MountPlace> = {}) {
+    const { key, subpath, covered } = this.#placeOf(options)
+    const others = this.#sources.filter(one => one.key !== key)
+    this.#sources = [{ ...this.#bundleOf(project), key, subpath, covered }, ...others]
+  }
+
+  /** Does what the deploy of a service with these files does. */
   start(project: Files, options: Partial<MountPlace & MountUsers> = {}) {
-    const files = this.#bundleOf(project)
-    const version = JSON.stringify([files.hash, options])
-    const request = { ...this.#placeOf(options), files, version }
+    this.want(project, options)
+    this.restart(options)
+  }
+
+  /** Does what is done for the mounts of services that keep running. */
+  refresh(...keys: string[]) {
+    const request = { ...this.#placeOf({}), keys, files: this.#files }
+    if (needsRefresh(request)) refreshMounts(request)
+    return findChangedMounts(this.source)
+  }
+
+  get #files() {
+    return { id: JSON.stringify(this.#sources), sources: this.#sources }
+  }
+
+  /** Does what any start of a service does. */
+  restart(options: Partial<MountPlace & MountUsers> = {}) {
+    const version = JSON.stringify(options)
+    const request = { ...this.#placeOf(options), files: this.#files, version }
     const root = { uid: 0, gid: 0 }
     const users = { root, user: root, permissions: [], target: '/site', isReadOnly: false }
     const work = findSyncWork(request)

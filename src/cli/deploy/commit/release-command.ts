@@ -78,7 +78,10 @@ export async function runJob(
   const version = request.sent?.get(name)
   const versions = version === undefined ? {} : { [name]: version }
   const is_partial = request.fns.some(fn => request.sent?.get(fn.name) === undefined)
-  const body = { name: app, functions: [], run_once: [name], run_versions: versions, is_partial }
+  // The job must also see the files that the services of later steps mount inside its folders.
+  const { rest, prune } = request.body
+  const job = { run_once: [name], run_versions: versions, is_partial, rest, prune }
+  const body = { name: app, functions: [], ...job }
   const signal = AbortSignal.any([connection.signal, given])
   const response = await client.open('POST /fnd/v1/projects/release', { body, signal })
   if (!response.ok || response.body === null) throw await client.failure(response)

@@ -85,8 +85,8 @@ function describeOverridden(volume: WireVolume, { sync }: NamedVolume): string[]
     const at = mount.lastIndexOf(':')
     const service = shellWord(`${volume.function.split('/')[0]}/${mount.slice(0, at)}`)
     return (
-      `warning: ${mount.slice(at + 1)} of ${service} has the project's files of another ` +
-      `service's version; to apply its own for all that share them: fnd restart ${service}`
+      `warning: the project's files in ${mount.slice(at + 1)} of ${service} have changed since ` +
+      `it started; to make it read them: fnd restart ${service}`
     )
   })
 }

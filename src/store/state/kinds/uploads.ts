@@ -4,7 +4,7 @@ import * as is from '../../../base/shape.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { done, rule } from '../kind.ts'
-import { referencesSql, removedReferencesSql } from '../references.ts'
+import { referencesSql, removedReferencesSql, wantedReferencesSql } from '../references.ts'
 import { type Rows, text } from '../rows.ts'
 
 /** `app` is the app's name. */
@@ -37,6 +37,8 @@ const queries = (rows: Rows) => ({
       UNION SELECT substr(bundle, 8) FROM ${removedReferencesSql} WHERE bundle NOT NULL
         AND record_id IN (SELECT id FROM deploy_records
           WHERE app_id = (SELECT id FROM apps WHERE name = ?1))
+      UNION SELECT substr(bundle, 8) FROM ${wantedReferencesSql} WHERE bundle NOT NULL
+        AND app_id = (SELECT id FROM apps WHERE name = ?1)
       UNION SELECT hash FROM uploads WHERE app = ?1`
     return new Set(rows.all(sql, name).map(row => text(row, 'hash')))
   },

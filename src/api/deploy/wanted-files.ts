@@ -1,0 +1,180 @@
+/** What deploys, jobs and rollbacks do about the project's files in synced volumes. */
+
+import { FndError } from '../../base/errors.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
+import type { ReadBarrier } from '../../cluster/read-consistency.ts'
+import type { DeployRecord } from '../../model/deploys/record.ts'
+import { runsOnce } from '../../model/images/service.ts'
+import {
+  areSame,
+  fileSourcesOf,
+  filesAfterFailure,
+  filesAfterRollback,
+  filesOfServices,
+  includesAll,
+  type WantedFiles,
+} from '../../model/named-volumes/wanted-files.ts'
+import { notice } from '../../model/notices.ts'
+import type { Fn } from '../../model/objects.ts'
+import { volumeSettings } from '../../model/volume-settings.ts'
+import type { ReleasePlan } from '../../processes/types.ts'
+import type { ObjectCommand } from '../../store/state/commands.ts'
+import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
+import type { ProjectInput } from '../../wire/deploys.ts'
+import type { AdminRequest } from '../access/admin-request.ts'
+import { planFiles, planVolumes } from '../projects/volumes.ts'
+
+type Cluster = Pick<ClusterParts, 'store' | 'state' | 'clock'> & {
+  readonly readBarrier: ReadBarrier
+}
+
+export interface WantedFilesDeps {
+  readonly wantedFiles: WantedFilesControl
+}
+
+/** The methods do nothing while a node is too old for wanted files, and reject with `FndError`. */
+export class WantedFilesControl {
+  readonly #cluster: Cluster
+  readonly #volumes: Pick<LazyVolumes, 'refreshFiles'>
+
+  constructor(cluster: Cluster, volumes: Pick<LazyVolumes, 'refreshFiles'>) {
+    this.#cluster = cluster
+    this.#volumes = volumes
+  }
+
+  /** For a stored step of a deploy: brings its services up to date that have no rollout. */
+  afterDeploy(adminRequest: AdminRequest, fns: readonly Fn[]): Promise<void> {
+    const isLeftOut = (fn: Fn): boolean =>
+      !runsOnce(fn) && !this.#hasRollout(fn.id) && fileSourcesOf(fn).length > 0
+    return this.#update(adminRequest, fns.filter(isLeftOut)).catch(explainAsStored)
+  }
+
+  /**
+   * The step that sets the files back to before these deploys, which are given newest first.
+   * Without saved files, as for a record of 0.8.0, the files follow the services that go back.
+   */
+  planRollback(appId: string, undone: readonly DeployRecord[]): ObjectCommand[] {
+    const { state } = this.#cluster
+    const former = undone.map(({ id }) => state.filesBeforeDeploy(appId, id)).findLast(Boolean)
+    if (former === undefined) return []
+    const changed = undone.flatMap(one => one.changed)
+    const switched = this.#fnsOf(appId)
+      .filter(fn => !changed.includes(fn.name) && !runsOnce(fn))
+      .filter(fn => state.currentVersion(fn).number !== undone[0]?.versions[fn.name])
+    const sources = filesAfterRollback(state.wantedFiles(appId), former, switched)
+    return [{ type: 'files.set', appId, sources }]
+  }
+
+  /** For the rollback of an app. */
+  afterRollback(adminRequest: AdminRequest, appId: string): Promise<void> {
+    return this.#update(adminRequest, this.#fnsOf(appId)).catch(explainAsStored)
+  }
+
+  /** For one service that has switched to another version: updates those that share its files. */
+  afterSwitch(adminRequest: AdminRequest, fn: Fn): Promise<void> {
+    const volumes = fileSourcesOf(fn).map(({ volume }) => volume)
+    const isSharer = (other: Fn): boolean =>
+      other.id !== fn.id && fileSourcesOf(other).some(({ volume }) => volumes.includes(volume))
+    return this.afterDeploy(adminRequest, this.#fnsOf(fn.appId).filter(isSharer))
+  }
+
+  /** Gives the folders that these jobs mount the files of the deploy in `input`. */
+  async beforeJobs(
+    adminRequest: AdminRequest,
+    { app, fns: present }: ReleasePlan,
+    input: ProjectInput,
+  ): Promise<void> {
+    if (present.every(fn => fileSourcesOf(fn).length === 0)) return
+    const { state } = this.#cluster
+    const stored = this.#fnsOf(app.id)
+    const others = planVolumes(state, { ...input, functions: [] }, stored).others.filter(
+      ({ name }) => !present.some(fn => fn.name === name),
+    )
+    const staying = stored.map(({ name }) => name)
+    for (const command of planFiles(state, app.id, { present, others, staying })) {
+      const outcome = await adminRequest.propose(command)
+      if (!outcome.ok) throw new FndError(outcome.code)
+    }
+  }
+
+  /**
+   * Puts the former files back when a deploy ends with these jobs or release commands. Returns
+   * whether the wanted files have changed. `lockId` is undefined if the server holds the lock.
+   */
+  async putBack(
+    adminRequest: AdminRequest,
+    { app, fns }: ReleasePlan,
+    lockId: string | undefined,
+  ): Promise<boolean> {
+    const { state, readBarrier } = this.#cluster
+    if (state.storedWantedFiles(app.id) === undefined) return false
+    await readBarrier.linearize()
+    // After `fnd abort`, the next deploy may have begun.
+    if (lockId !== undefined && (state.deployLock(app.name)?.id ?? lockId) !== lockId) return false
+    const stored = this.#fnsOf(app.id)
+    const former = state.filesBeforeDeploy(app.id, lockId ?? '') ?? filesOfServices(stored)
+    const jobs = fns.filter(runsOnce).map(({ name }) => name)
+    const before = state.wantedFiles(app.id)
+    const wanted = filesAfterFailure(before, former, stored, jobs)
+    await this.#set(app.id, wanted)
+    // A service that this deploy has replaced keeps running. Any other may have crashed meanwhile.
+    const isFormer = (fn: Fn): boolean => includesAll(wanted, fileSourcesOf(fn))
+    await this.#update(adminRequest, stored, (fn, differs) => differs && isFormer(fn))
+    return wanted.length > 0 && !includesAll(wanted, before)
+  }
+
+  /** No lock is named, because the files must also go back after `fnd abort` has revoked it. */
+  async #set(appId: string, sources: WantedFiles): Promise<void> {
+    const { state } = this.#cluster
+    if (areSame(sources, state.wantedFiles(appId))) return
+    const outcome = await state.propose({ type: 'files.set', appId, sources })
+    if (!outcome.ok) throw new FndError(outcome.code)
+  }
+
+  /** Applies the wanted files, and restarts those of `fns` whose files have changed as they ran. */
+  async #update(
+    adminRequest: AdminRequest,
+    fns: readonly Fn[],
+    mayRestart: (fn: Fn, differs: boolean) => boolean = () => true,
+  ): Promise<void> {
+    const changed = await this.#volumes.refreshFiles(this.#withWantedFiles(fns).map(({ id }) => id))
+    // A restart would also begin a failed rollout again.
+    const outdated = fns
+      .filter(fn => changed.some(one => one.fnId === fn.id && mayRestart(fn, one.differs)))
+      .filter(fn => !runsOnce(fn) && !this.#hasRollout(fn.id))
+    if (outdated.length === 0) return
+    await adminRequest.restart(outdated, this.#cluster.clock.nowMs())
+    for (const { appId, name } of outdated) {
+      const path = `${this.#cluster.state.app(appId)?.name}/${name}`
+      const message = `${path} restarts, because its mounted files have changed`
+      adminRequest.addNotice(notice('files-changed', message))
+    }
+  }
+
+  #hasRollout(fnId: string): boolean {
+    return this.#cluster.store.routes.fnById(fnId)?.rollout !== undefined
+  }
+
+  #fnsOf(appId: string): Fn[] {
+    return this.#cluster.store.routes.fnsOfApp(appId).map(({ fn }) => fn)
+  }
+
+  /** Leaves out the functions that mount no volume for which their app has stored wanted files. */
+  #withWantedFiles(fns: readonly Fn[]): Fn[] {
+    const wanted = this.#cluster.state.storedWantedFiles(fns[0]?.appId ?? '') ?? []
+    return fns.filter(({ annotations }) =>
+      volumeSettings(annotations).mounts.some(({ name }) =>
+        wanted.some(one => one.volume === name),
+      ),
+    )
+  }
+}
+
+/** The user must not repeat a rollback that is stored, because that would go further back. */
+function explainAsStored(error: unknown): never {
+  if (!(error instanceof FndError)) throw error
+  const message =
+    `The change is stored, but its mounted files are not applied: ${error.message}; ` +
+    'when that is repaired, fnd restart applies them'
+  throw new FndError(error.code, { message })
+}

@@ -1,0 +1,142 @@
+/** A folder that a job and several services mount has one version, whatever fails in between. */
+
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+import { Daemon } from '../docker/daemon.ts'
+import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
+import { loadingService, SharedFolderStack, sharingServices } from './shared-folder.ts'
+
+setDefaultTimeout(400_000)
+
+const resources = new AsyncDisposableStack()
+let fnd: Fnd
+
+beforeAll(async () => {
+  const daemon = resources.use(await Daemon.start({ bridge: true }))
+  await makeShellImage(daemon.docker)
+  fnd = resources.use(new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
+  await fnd.start()
+  resources.defer(async () => void (await fnd.stop()))
+})
+afterAll(() => resources.disposeAsync())
+
+test('a failed job puts the files back, and its repeat and a rollback get their own', async () => {
+  using stack = new SharedFolderStack(fnd, 'shop', { 'site/old': 'old' })
+  await stack.release('one')
+  await stack.sh('web', 'touch /data/busy; printf photo > /site/upload')
+  const started = await stack.startOf('web')
+  rmSync(join(stack.dir, 'site/old'))
+  stack.write({ 'site/new': 'new' })
+  const failed = await stack.release('two', { code: 1 })
+  expect(failed).toContain('the mounted folders have their former files again')
+  expect(failed).not.toMatch(/warning|removed old/)
+  const list = () => stack.sh('web', 'ls /site | xargs; cat /data/seen')
+  expect([await stack.pages(), await list()]).toEqual(['one one one', 'old page upload\ntwo'])
+  expect(await stack.startOf('web')).toBe(started)
+
+  await stack.ok('restart shop/web --yes')
+  await stack.sh('web', 'rm /data/busy /data/seen')
+  expect(await stack.pages()).toBe('one one one')
+  await stack.release('two')
+  expect([await stack.pages(), await list()]).toEqual(['two two two', 'new page upload\ntwo'])
+
+  await stack.ok('rollback shop --yes')
+  await stack.sh('web', 'rm /data/seen')
+  expect(await stack.pages()).toBe('one one one')
+  await stack.release('two')
+  expect([await stack.pages(), await list()]).toEqual(['two two two', 'new page upload\ntwo'])
+  const unchanged = await stack.startOf('web')
+  await stack.release('two')
+  expect(await stack.startOf('web')).toBe(unchanged)
+  await stack.ok('stop shop')
+})
+
+test("one service's rollback and failed rollout reach all that share the folder", async () => {
+  using stack = new SharedFolderStack(fnd, 'blog')
+  await stack.release('one')
+  await stack.release('two')
+  expect((await stack.run('rollback blog/web --yes')).stderr).toContain('blog/worker restarts')
+  expect(await stack.pages()).toBe('one one one')
+  await stack.ok('restart blog/worker --yes')
+  expect(await stack.pages()).toBe('one one one')
+  await stack.release('two')
+  expect(await stack.pages()).toBe('two two two')
+
+  await stack.release('broken', { code: 1 })
+  expect(await stack.pages()).toBe('two two two')
+  await stack.sh('web', 'rm /data/seen')
+  await stack.release('broken', { code: 1 })
+  expect([await stack.pages(), await stack.sh('web', 'cat /data/seen')]).toEqual([
+    'two two two',
+    'broken',
+  ])
+  await stack.ok('rollback blog --yes')
+  expect(await stack.pages()).toBe('two two two')
+  await stack.ok('stop blog')
+})
+
+test('a job keeps its files during a restart, and an interruption takes them back', async () => {
+  using stack = new SharedFolderStack(fnd, 'wiki')
+  await stack.release('one')
+  await stack.sh('web', 'touch /data/slow')
+  stack.write({ 'site/page': 'two' })
+  const deploy = stack.start('deploy compose.yaml', { env: { DOCKER_HOST: 'none' } })
+  const hasBegun = async () => (await stack.sh('web', 'cat /data/seen')) === 'two'
+  await until(hasBegun, 'the job runs', 120_000)
+  await stack.ok('restart wiki/worker --yes')
+  expect(await stack.pages()).toBe('two one two')
+  await deploy.interrupt('SIGKILL')
+  await stack.sh('web', 'rm /data/slow')
+  const isBack = async () => (await stack.pages().catch(String)) === 'one one one'
+  await until(isBack, 'the former files serve', 120_000)
+  await stack.ok('stop wiki')
+})
+
+test('a deploy that fails before it reaches a folder leaves that folder alone', async () => {
+  using stack = new SharedFolderStack(fnd, 'early')
+  const servicesWith = (command?: string) => ({
+    db: shellService(['rows:/rows'], { command }),
+    job: { ...sharingServices.job, depends_on: ['db'] },
+  })
+  const top = { volumes: { data: null, rows: null } }
+  await stack.release('one', { top }, servicesWith())
+  await stack.release('two', { top, code: 1 }, servicesWith('false'))
+  await stack.ok('restart early/web --yes')
+  expect(await stack.pages()).toBe('one one one')
+  await stack.ok('stop early')
+})
+
+test('a release command gets the new files, and the old version then its own', async () => {
+  using stack = new MountingStack(fnd, 'notes')
+  const release = 'cp /site/page /data/seen; ! grep -q bad /site/page'
+  const web = loadingService({ 'x-fnd': { commands: { release } } })
+  const deploy = (page: string, code = 0) => {
+    stack.write({ 'site/page': page })
+    return stack.deploy({ web }, { code, top: { volumes: { data: null } } })
+  }
+  const read = () => stack.sh('web', 'echo $(cat /site/page) $(cat /tmp/loaded) $(cat /data/seen)')
+  await deploy('one')
+  await deploy('bad', 1)
+  expect(await read()).toBe('one one bad')
+  await deploy('broken', 1)
+  expect(await read()).toBe('one one broken')
+  await deploy('two')
+  expect(await read()).toBe('two two two')
+  await stack.ok('stop notes')
+})
+
+test('deleted files come back, also if the deploy before had none of the folder', async () => {
+  using stack = new MountingStack(fnd, 'media', { 'uploads/.keep': '', 'uploads/photo': '1' })
+  const services = { web: shellService(['./uploads:/uploads']) }
+  await stack.deploy(services)
+  await stack.sh('web', 'touch /uploads/written')
+  rmSync(join(stack.dir, 'uploads/photo'))
+  await stack.deploy(services)
+  stack.write({ 'uploads/avatar': '2' })
+  expect(await stack.deploy(services)).toContain('removed photo')
+  await stack.ok('rollback media --yes')
+  expect(await stack.sh('web', 'ls /uploads | xargs')).toBe('photo written')
+})
