@@ -35,7 +35,7 @@ import {
   describePublic,
   fetchExposure,
 } from './public.ts'
-import { stackOf } from './read.ts'
+import { findStackName, stackOf } from './read.ts'
 import type { Stack } from './spec/stack.ts'
 import { noteShorterWaits } from './translate/conditions.ts'
 import { otherPortAdvice } from './translate/ports.ts'
@@ -49,10 +49,16 @@ export async function deployCompose(
   const { client, terminal, host } = session
   // Here an env file only fills in the Compose files, and is not config of every service.
   const { envFile: _, ...options } = flags
-  checkFlags(options)
-  for (const path of unreadOverridesOf(paths))
-    terminal.note(printable(`${path} is not read; to merge it, name it as well`))
-  const stack = stackOf(session, paths, flags)
+  let stack: Stack
+  try {
+    checkFlags(options)
+    for (const path of unreadOverridesOf(paths))
+      terminal.note(printable(`${path} is not read; to merge it, name it as well`))
+    stack = stackOf(session, paths, flags)
+  } catch (error) {
+    await options.deployAttempts?.begin(findStackName(session, paths, flags) ?? '')
+    throw error
+  }
   await options.deployAttempts?.begin(stack.name)
   const version = await commonCommandVersion(client)
   if (version < functionSettings.service.opensAnyPort.since)

@@ -8,6 +8,7 @@ import { CliError } from '../../base/cli-error.ts'
 import { isUnknownRoute } from '../provenance.ts'
 import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
+import type { DeployOptions } from './types.ts'
 
 /** A report must not hold up the deploy, or its error, for long. */
 const reportTimeoutMs = 5000
@@ -21,13 +22,17 @@ interface Attempt {
   problem?: string | undefined
 }
 
+type Flags = Pick<DeployOptions, 'app' | 'name' | 'rollbackOnFailure'>
+
 export class DeployAttempts {
+  /** Whether the command has begun to change an app. */
+  hasBegunStoring = false
   readonly #session: Session
-  readonly #flags: { readonly app?: string; readonly name?: string }
+  readonly #flags: Flags
   /** By the name of the app. */
   readonly #open = new Map<string, Attempt>()
 
-  constructor(session: Session, flags: { readonly app?: string; readonly name?: string }) {
+  constructor(session: Session, flags: Flags) {
     this.#session = session
     this.#flags = flags
   }
@@ -50,7 +55,11 @@ export class DeployAttempts {
     try {
       return await work()
     } catch (error) {
-      const { app, name } = this.#flags
+      const { app, name, rollbackOnFailure } = this.#flags
+      if (rollbackOnFailure && !this.hasBegunStoring && this.#open.size > 0)
+        this.#session.terminal.note(
+          'this deploy has changed nothing, so there is nothing to roll back',
+        )
       if (this.#open.size === 0 && app)
         this.#open.set(app, { functions: name === undefined ? undefined : [name] })
       await Promise.all(Array.from(this.#open, entry => this.#fail(...entry)))
@@ -71,7 +80,7 @@ export class DeployAttempts {
           await client.open('DELETE /fnd/v1/deploy-attempts/:app/:id', { app, id, signal }),
         ),
       )
-      if (problem !== undefined)
+      if (problem !== undefined && !isFromOlderNode(problem))
         terminal.note(`warning: ${app} may list this deploy as failed: ${problem.message}`)
     }
   }
@@ -111,8 +120,11 @@ async function problemOf(
   }
 }
 
+function isFromOlderNode(problem: CliError): boolean {
+  return isUnknownRoute(problem) || hasCode(problem, 'upgrade-pending')
+}
+
 /** An older server keeps no attempts. With the other problems, a rollback would fail as well. */
 function isExpected(problem: CliError): boolean {
-  const isOlder = isUnknownRoute(problem) || hasCode(problem, 'upgrade-pending')
-  return isOlder || problem.reason !== 'failed'
+  return isFromOlderNode(problem) || problem.reason !== 'failed'
 }

@@ -70,6 +70,7 @@ async function storeUnderLock(
     const [target, fns] = await replanIfChanged(session, first, uploaded, options)
     // Without a lock, the server could not tell which record belongs to the attempt.
     if (session.client.deployId === undefined) await attempts?.end([name])
+    if (attempts !== undefined) attempts.hasBegunStoring = true
     const storing = store(session, target, fns, options)
     const result = await showStartsDuring(session, name, storing, target.advisePort).catch(
       async error => {

@@ -64,6 +64,17 @@ for (const [what, line, files] of earlyFailures)
     },
   )
 
+test.each([
+  ['a refused key', 'services: {web: {image: a, pid: host}}'],
+  ['invalid YAML', 'services: {web: "open'],
+])('a Compose file with %s counts as an attempt', async (_, text) => {
+  using shop = await deployedTwice()
+  shop.user.write({ 'stack/compose.yaml': `name: ${shop.app}\n${text}` })
+  await shop.user.fails('deploy stack/compose.yaml')
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await shop.serves()).toBe('release 2')
+})
+
 test('many failures need one rollback, and push out no good deploy', async () => {
   using shop = await deployedTwice()
   shop.user.write({ 'pay.ts': release(3) })
@@ -171,7 +182,7 @@ test('--rollback-on-failure undoes its own changes, and no rollback follows it b
   expect(await (await fetch(`${fnd.url}/t/${shop.app}/web/`)).text()).toBe('web 3')
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
-  await shop.fail(unpackable, ' --rollback-on-failure')
+  expect(await shop.fail(unpackable, ' --rollback-on-failure')).toContain('nothing to roll back')
   expect(await shop.serves()).toBe('release 3')
 }, 60_000)
 

@@ -1,0 +1,82 @@
+/** Deploys that are killed, or that fail or wait while another one runs. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
+import { Gate } from '../gated-service.ts'
+import { respondsWith, Workspace } from '../workspace.ts'
+
+setDefaultTimeout(120_000)
+const fnd = new Fnd()
+beforeAll(() => fnd.start())
+afterAll(() => fnd[Symbol.asyncDispose]())
+
+const project = (app: string, more = '') =>
+  `name: ${app}\nfunctions:\n  pay:\n    code: pay.js\n${more}`
+
+/** Starts the deploys while the lock is taken, so that all are planned before any is stored. */
+async function deployTogether(app: string, ...all: [Workspace, string][]): Promise<string[]> {
+  const { id } = await fnd.api('POST', `/fnd/v1/deploy-locks/${app}`)
+  const ends = []
+  for (const [work, line] of all) {
+    const deploy = work.start(line)
+    await deploy.prints('waiting for another deploy')
+    ends.push(deploy.ended)
+  }
+  await fnd.api('DELETE', `/fnd/v1/deploy-locks/${app}/${id}`)
+  return Promise.all(ends)
+}
+
+test('a rollback after a deploy that was killed in its build changes nothing', async () => {
+  using work = new Workspace(fnd, { 'app.yaml': project('killed') })
+  for (const word of ['one', 'two']) {
+    work.write({ 'pay.js': respondsWith(word) })
+    await work.ok('deploy')
+  }
+  // The build kills the command that runs it.
+  work.write({ 'app.yaml': project('killed', '    build: [kill -9 $PPID]\n') })
+  expect(await work.start('deploy').ended).toStartWith('SIGKILL')
+  for (const word of ['two', 'one']) {
+    await work.ok('rollback killed')
+    expect(await work.get('/t/killed/pay')).toBe(word)
+  }
+})
+
+test('a failure beside a running deploy neither waits for it nor undoes it', async () => {
+  using gate = new Gate()
+  const files = { 'old.js': respondsWith('old'), 'bad.js': `import './missing.js'` }
+  using work = new Workspace(fnd, { ...gate.files('new'), ...files })
+  await work.ok('deploy old.js --app beside --name web')
+  gate.close()
+  const good = work.start('deploy web --app beside --name web --memory 128')
+  await until(() => gate.waits > 0, 'the trial start begins', 60_000)
+  await work.fails('deploy bad.js --app beside --name web')
+  gate.isOpen = true
+  expect(await good.ended).toStartWith('0 ')
+  expect(await work.ok('rollback beside')).toContain('has left nothing to undo')
+  expect(await work.get('/t/beside/web')).toBe('new - -')
+  await work.ok('rollback beside')
+  expect(await work.get('/t/beside/web')).toBe('old')
+})
+
+test('a deploy that has waited notices that another stage has taken its app', async () => {
+  const stages = 'stages: { test: {}, live: {} }\n'
+  using work = new Workspace(fnd, { 'app.yaml': project('s', stages), 'pay.js': respondsWith('a') })
+  const [first, second] = await deployTogether(
+    'staged',
+    [work, 'deploy --app staged --stage live'],
+    [work, 'deploy --app staged --stage test'],
+  )
+  expect(first).toStartWith('0 ')
+  expect(second).toMatch(/^2 .*pass --force/s)
+})
+
+test('a deploy that has waited notices that another file has taken its name', async () => {
+  using work = new Workspace(fnd, { 'a/pay.js': respondsWith('a'), 'b/pay.js': respondsWith('b') })
+  const [, second] = await deployTogether(
+    'named',
+    [work, 'deploy a/pay.js --app named'],
+    [work, 'deploy b/pay.js --app named'],
+  )
+  expect(second).toMatch(/^1 .*was deployed from a\/pay.js/s)
+  expect(await work.get('/t/named/pay')).toBe('a')
+})
