@@ -8,7 +8,6 @@ import { CliError } from '../../base/cli-error.ts'
 import { isUnknownRoute } from '../provenance.ts'
 import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
-import type { DeployOptions } from './types.ts'
 
 /** A report must not hold up the deploy, or its error, for long. */
 const reportTimeoutMs = 5000
@@ -22,7 +21,11 @@ interface Attempt {
   problem?: string | undefined
 }
 
-type Flags = Pick<DeployOptions, 'app' | 'name' | 'rollbackOnFailure'>
+interface Flags {
+  readonly app?: string
+  readonly name?: string
+  readonly rollbackOnFailure?: boolean
+}
 
 export class DeployAttempts {
   /** Whether the command has begun to change an app. */

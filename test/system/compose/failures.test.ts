@@ -21,6 +21,7 @@ beforeAll(async () => {
 afterAll(() => resources.disposeAsync())
 
 const box = 'image: box:1, pull_policy: never, stop_signal: SIGKILL'
+const awaitGo = 'until [ -e /data/go ]; do sleep 0.1; done'
 
 test('an interrupted deploy and its repeat are undone together', async () => {
   const composeOf = (release: number, mounts = '') => `name: shop
@@ -28,12 +29,12 @@ services:
   db: {${box}, ports: [8080], volumes: ['rows:/data']}
   migrate:
     {${box}, environment: {RELEASE: '${release}'}, volumes: ['rows:/data'], depends_on: [db],
-     command: [sh, -c, 'echo migrating; until [ ${release} = 1 -o -e /data/go ]; do sleep 0.1; done']}
+     command: [sh, -c, 'echo migrating; ${release > 1 ? awaitGo : 'true'}']}
   web:
     {${box}, environment: {RELEASE: '${release}'}, volumes: [${mounts}],
      depends_on: {migrate: {condition: service_completed_successfully}}}
 volumes: {rows: , uploads: }`
-  using work = new Workspace(fnd, { 'compose.yaml': composeOf(1), go: '' })
+  using work = new Workspace(fnd, { 'compose.yaml': composeOf(1) })
   await work.ok('deploy compose.yaml', options)
   work.write({ 'compose.yaml': composeOf(2, "'uploads:/uploads'") })
   const interrupted = work.start('deploy compose.yaml', options)
