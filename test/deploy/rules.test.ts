@@ -204,7 +204,7 @@ test('a rollback gets a warning for what a deploy is refused', async () => {
   await user.ok(deploy('back'))
   await user.ok(`${deploy('back', 'db')} --tcp 5432`)
   expect(await user.fails(deploy('back'))).toContain('web has no start command')
-  expect((await user.run('rollback back/web')).stderr).toContain(
+  expect((await user.run('rollback back/web v1')).stderr).toContain(
     'warning: web may not work: web has no start command',
   )
 })

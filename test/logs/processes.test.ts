@@ -42,7 +42,7 @@ test('through a deploy, a failed deploy and a rollback', async () => {
     'release v3 migrates bad',
     'trial v3 serves bad',
   ])
-  await work.ok('rollback shop/web')
+  await work.ok('rollback shop/web v1')
   await appears('web v1 serves one', 2)
   await appears('mailer.1 v1 mails one', 2)
   expect(await linesOf('--process mailer --of-version 2 --grep mails')).toEqual([
