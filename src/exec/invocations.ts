@@ -131,6 +131,13 @@ export class Invocations {
     }
   }
 
+  /** The next call starts one again. Versions with the same content share their instances. */
+  stopInstancesOf(id: string): void {
+    const key = this.#targets.get(id)?.spec.key
+    const users = this.#targets.values().filter(({ spec }) => spec.key === key)
+    if (users.toArray().length === 1) this.#forget(id)
+  }
+
   /** Checks the annotation first: few functions have it, and building many specs is slow. */
   #isKeptWarm(route: FnRoute): boolean {
     const minInstances = route.fn.annotations['fnd.io/min-instances']

@@ -293,7 +293,10 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       docker.driver.listening.forget(fnId)
     }
   })
-  store.versions.onChange((id, after) => invocations.routeChanged(id, after))
+  store.versions.onChange((id, after, hasCanaryEnded) => {
+    invocations.routeChanged(id, after)
+    if (hasCanaryEnded) invocations.stopInstancesOf(id)
+  })
 
   const listStarts: ListStarts = shareStarts(cluster, () => exec)
   const order: ServiceOrder = opening.use(

@@ -76,6 +76,31 @@ test('a version is tested at its own URL, gets a canary share, then all calls', 
   expect(await tally(work, url, 30)).toEqual({ 'new 2': 30 })
 })
 
+test('the end of a canary stops its instance, and no other', async () => {
+  using work = new Workspace(fnd)
+  const deployAs = (word: string, flags: string) => {
+    const code = `const id = '${word} ' + Math.random()\nexport default () => id`
+    work.write({ 'ended.ts': code })
+    return work.json(`deploy ended.ts ${flags}`)
+  }
+  const { url } = await deployAs('old', '--idle-timeout 3600')
+  const current = await work.get(url)
+  const { staged } = await deployAs('new', '--traffic 50%')
+  const canary = await work.get(staged.url)
+  await work.ok('traffic ended v2=20%')
+  expect(await work.get(staged.url)).toBe(canary)
+  await work.ok('rollback ended')
+  const afterwards = await work.get(staged.url)
+  expect(afterwards).toStartWith('new ')
+  expect(afterwards).not.toBe(canary)
+  expect(await work.get(url)).toBe(current)
+
+  // The current version has instances of its own, so the canary's would be one too many.
+  await work.ok('traffic ended v2=20%')
+  await work.ok('traffic ended v2=100%')
+  expect(await work.get(staged.url)).not.toBe(afterwards)
+})
+
 test("image updates through Fn's API create versions, and ten are kept", async () => {
   const { id } = await fnd.create('many', 'image:1')
   for (let tag = 2; tag <= 14; tag++)

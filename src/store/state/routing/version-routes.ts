@@ -19,7 +19,7 @@ interface LoadedVersions {
 }
 
 /** `after` is undefined if the version was deleted. */
-type Listener = (id: string, after: FnRoute | undefined) => void
+type Listener = (id: string, after: FnRoute | undefined, hasCanaryEnded: boolean) => void
 
 export function versionRouteId(fnId: string, version: number): string {
   return `${fnId}@v${version}`
@@ -124,8 +124,11 @@ export class VersionRoutes {
     const before = this.#loaded.get(fnId)
     if (before === undefined) return
     this.#loaded.delete(fnId)
+    const hasShare = (id: string, loaded: LoadedVersions | undefined) =>
+      loaded?.slots.some(slot => slot.id === id) === true
     for (const id of before.routes.keys()) {
-      for (const listener of this.#listeners) listener(id, this.byId(id))
+      const hasCanaryEnded = hasShare(id, before) && !hasShare(id, this.#load(fnId))
+      for (const listener of this.#listeners) listener(id, this.byId(id), hasCanaryEnded)
     }
   }
 }
