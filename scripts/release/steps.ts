@@ -38,6 +38,7 @@ export const steps: readonly Step[] = [
   { name: 'faults/calls', command: `scripts/chaos.ts --calls ${everyCallFault}` },
   { name: 'faults/queue', command: 'scripts/chaos.ts --queue --nodes 3' },
   { name: 'faults/replicas', command: 'scripts/replica-drill.ts --events 30' },
+  { name: 'operator', command: 'scripts/operator.ts --steps 1500' },
   { name: 'kill-points', command: 'scripts/soak.ts --only crashes --hours 0.01 --cores 1' },
   { name: 'soak/apps', command: 'scripts/chaos.ts --apps --nodes 3 --rounds 90' },
   { name: 'soak/volumes', command: 'scripts/volume-drill.ts' },

@@ -1,0 +1,187 @@
+/** Deploys and rollbacks, as in docs/topics/deploys.md. Each function changes the given model. */
+import type { Deploy } from '../actions.ts'
+import {
+  type App,
+  type DeployRecord,
+  hasFailedRollout,
+  type Model,
+  type Outcome,
+  type Service,
+  serviceOf,
+  servingPositionOf,
+  switchTo,
+  valuesOf,
+  versionOf,
+} from './state.ts'
+
+const keptCount = 10
+
+export function deploy(model: Model, action: Deploy): Outcome[] {
+  if (!isSpecified(model, action)) return []
+  const before = structuredClone(model.app)
+  const { isDone, hasJob } = runStages(model, action)
+  const isUndone = !isDone && action.flag === '--rollback-on-failure'
+  if (isUndone && !Bun.deepEquals(before, model.app)) undoOwnChanges(model, before)
+  else addRecord(model, before, !isDone)
+  return [
+    {
+      model,
+      codes: [action.interrupt !== undefined ? 'any' : isDone ? 0 : 1],
+      jobs: hasJob ? [action.source.web] : [],
+      kept: !isUndone && hasSameDatabase(before, model.app) ? ['db'] : [],
+    },
+  ]
+}
+
+function isSpecified({ app }: Model, { source, flag, interrupt }: Deploy): boolean {
+  const { web, db } = app.services
+  if (web === undefined || db === undefined) return true
+  if (web.isStopped && (source.failsAt === 'start' || interrupt?.at === 'start')) return false
+  if (flag !== '--traffic=50%') return true
+  const changesOnlyWeb = versionOf(db).release === source.db && source.helper in app.services
+  return changesOnlyWeb && !web.isStopped && !hasFailedRollout(app)
+}
+
+/** The database and the app's own settings go first, then the job, and then the rest. */
+function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
+  const { app } = model
+  const isCompose = model.workload === 'compose'
+  if (flaw === 'build' || flaw === 'secret') return { isDone: false, hasJob: false }
+  if (flag === '--prune') app.config = 0
+  app.port = source.port
+  store(app, 'db', { release: source.db, files: 0, config: 0, isBroken: false })
+
+  const { web } = app.services
+  const isNewCode = web === undefined || web.versions.every(one => one.release !== source.web)
+  const hasJob = isCompose || (isNewCode && source.failsAt !== 'trial')
+  if (isCompose) app.job = `release ${source.web} with files ${source.files}`
+  const endsEarly = flaw === 'job' || interrupt?.at === 'job' || source.failsAt === 'trial'
+  if (endsEarly) return { isDone: false, hasJob }
+
+  // A Compose file describes its services completely, and a project only with --prune.
+  const config = isCompose || flag === '--prune' || web === undefined ? 0 : versionOf(web).config
+  const isBroken = source.failsAt === 'start'
+  const version = { release: source.web, files: source.files, config, isBroken }
+  app.host = source.host
+  if (flag === '--traffic=50%' && web !== undefined) {
+    web.canary = web.versions.push({ ...version, previous: web.current }) - 1
+    return { isDone: true, hasJob }
+  }
+  store(app, 'web', version)
+  store(app, source.helper, { release: 1, files: source.files, config: 0, isBroken: false })
+  if (flag === '--prune') delete app.services[source.helper === 'mail' ? 'post' : 'mail']
+  if (!isBroken) app.files = source.files
+  return { isDone: !isBroken, hasJob }
+}
+
+function store(app: App, name: string, version: Service['versions'][number]): void {
+  const service = app.services[name]
+  if (service === undefined) {
+    app.services[name] = { versions: [version], current: 0, secret: 0, isStopped: false }
+    return
+  }
+  const { previous: _, ...stored } = versionOf(service)
+  if (Bun.deepEquals(stored, version)) return
+  const count = service.versions.push({ ...version, previous: servingPositionOf(service) })
+  switchTo(app, service, count - 1)
+}
+
+function hasSameDatabase(before: App, after: App): boolean {
+  const valuesIn = (app: App) => app.services.db && valuesOf(app, app.services.db)
+  return Bun.deepEquals(valuesIn(before), valuesIn(after))
+}
+
+function isEffective({ before, after }: DeployRecord): boolean {
+  return !Bun.deepEquals(before, after)
+}
+
+/** Failed deploys are merged with the next that stores something or succeeds. */
+function addRecord(model: Model, before: App, hasFailed: boolean): void {
+  const { records } = model
+  const record = { before, after: structuredClone(model.app), serial: ++model.serial, hasFailed }
+  const isMerged = (last: DeployRecord) => !hasFailed || isEffective(record) || !isEffective(last)
+  for (let last = records.at(-1); last?.hasFailed && isMerged(last); last = records.at(-1)) {
+    records.pop()
+    if (isEffective(last)) Object.assign(record, { before: last.before, serial: last.serial })
+  }
+  if (isEffective(record) || hasFailed) records.push(record)
+  const versionsIn = (app: App) => app.services.web?.versions.length
+  model.hasAttempt = hasFailed && versionsIn(record.before) === versionsIn(record.after)
+}
+
+/** The changes of an earlier failed deploy stay, and the next rollback undoes them. */
+function undoOwnChanges(model: Model, before: App): void {
+  const { app, records } = model
+  revert(app, { before, after: structuredClone(app) })
+  model.serial += 2
+  model.hasAttempt = true
+  model.records = records.filter(isEffective)
+  if (model.records.at(-1)?.hasFailed !== true) addRecord(model, structuredClone(app), true)
+}
+
+export function rollBackApp(model: Model): Outcome[] {
+  const record = model.records.at(-1)
+  const isFirst = record === undefined || record.before.services.web === undefined
+  if (isFirst) return [{ model, codes: [1], kept: Object.keys(model.app.services) }]
+  if (model.serial - record.serial >= keptCount - 1 || needsDroppedVersion(model, record)) return []
+  model.records.pop()
+  model.serial += 1
+  model.hasAttempt = false
+  const former = structuredClone(model.app)
+  if (!isEffective(record)) {
+    return [{ model, codes: [0], kept: Object.keys(former.services), says: /nothing/ }]
+  }
+  revert(model.app, record)
+  const kept = hasSameDatabase(former, model.app) ? ['db'] : []
+  return [{ model, codes: [0], kept }]
+}
+
+function needsDroppedVersion({ app }: Model, { before }: DeployRecord): boolean {
+  return Object.entries(before.services).some(([name, service]) => {
+    const count = app.services[name]?.versions.length ?? 0
+    return count - servingPositionOf(service) >= keptCount
+  })
+}
+
+function revert(app: App, { before, after }: Pick<DeployRecord, 'before' | 'after'>): void {
+  for (const name of new Set([...Object.keys(before.services), ...Object.keys(after.services)])) {
+    const [former, deployed, now] = [before, after, app].map(one => one.services[name])
+    if (former === undefined) delete app.services[name]
+    else if (deployed === undefined) app.services[name] ??= withoutHistory(former)
+    else if (now !== undefined && former.versions.length !== deployed.versions.length) {
+      switchTo(app, now, servingPositionOf(former))
+    }
+  }
+  // Settings go back, except for those that have been changed since.
+  for (const key of ['config', 'host', 'port'] as const) {
+    if (app[key] === after[key]) app[key] = before[key]
+  }
+  if (before.files !== after.files) app.files = before.files
+  app.job = before.job
+}
+
+export function withoutHistory(service: Service): Service {
+  const version = { ...versionOf(service, servingPositionOf(service)), previous: undefined }
+  return { versions: [version], current: 0, secret: service.secret, isStopped: service.isStopped }
+}
+
+export function rollBackWeb(model: Model): Outcome[] {
+  const { app } = model
+  const web = serviceOf(app, 'web')
+  if (model.hasAttempt) {
+    model.hasAttempt = false
+    return [{ model, codes: [0], kept: Object.keys(app.services), says: /nothing/ }]
+  }
+  const target = web.canary === undefined ? versionOf(web).previous : web.current
+  if (target === undefined) return [{ model, codes: [1], kept: Object.keys(app.services) }]
+  switchTo(app, web, target)
+  app.files = versionOf(web).files
+  return [{ model, codes: [0], kept: ['db'] }]
+}
+
+export function promote(model: Model): Outcome[] {
+  const web = serviceOf(model.app, 'web')
+  if (web.canary === undefined) return []
+  switchTo(model.app, web, web.canary)
+  return [{ model, codes: [0], kept: ['db'] }]
+}
