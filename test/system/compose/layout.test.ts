@@ -96,6 +96,20 @@ test('a mounted project has them too, as has a folder in which the image has fil
   await stack.ok('stop whole')
 })
 
+test('a job and a stopped service get the subfolders that a later deploy adds', async () => {
+  using stack = new MountingStack(fnd, 'later', { 'out/.gitkeep': '', 'own/.gitkeep': '' })
+  const jobWith = (command: string) =>
+    shellService(['./out:/out'], { command, user: 'node', 'x-fnd': { run_once: true } })
+  const web = shellService(['./own:/own'])
+  await stack.deploy({ job: jobWith('true'), web })
+  await stack.ok('stop later/web')
+  stack.write({ 'out/assets/.gitkeep': '', 'own/new/.gitkeep': '' })
+  await stack.deploy({ job: jobWith('touch /out/assets/a'), web })
+  await stack.ok('start later/web')
+  expect(await stack.sh('web', 'ls /own')).toBe('new')
+  await stack.ok('stop later')
+})
+
 test('a fresh clone deletes no upload, and a local database brings no folder', async () => {
   using stack = new MountingStack(fnd, 'clone', { 'uploads/avatars/a': 'A', 'db/.gitkeep': '' })
   const services = { web: shellService(['./uploads:/uploads', './db:/db']) }
