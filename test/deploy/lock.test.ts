@@ -50,6 +50,19 @@ test('deploys wait in the order of their arrival, and fnd abort ends a stuck one
   expect(await work.get('/t/shop/web')).toBe('three')
 })
 
+test('several deploys that wait for a killed one all get their turn', async () => {
+  using gate = new Gate()
+  using work = new Workspace(fnd, { ...gate.files('one'), 'two.js': respondsWith('two') })
+  gate.close()
+  const killed = work.start('deploy web --app queue --memory 128')
+  await until(() => gate.waits > 0, 'the trial start begins', 60_000)
+  const waiting = ['a', 'b'].map(name => work.start(`deploy two.js --app queue --name ${name}`))
+  for (const { prints } of waiting) await prints('if it is stuck')
+  await killed.interrupt('SIGKILL')
+  gate.isOpen = true
+  for (const { ended } of waiting) expect(await ended).toStartWith('0 ')
+})
+
 test('a request without a lock waits for the deploy that has it', async () => {
   const { id } = await fnd.api('POST', '/fnd/v1/deploy-locks/held')
   const plain = fnd.api('POST', '/fnd/v1/projects', { name: 'held', functions: [] })

@@ -31,6 +31,11 @@ export function judgeLock(id: string, { holderId, uses, running }: LockFacts): L
   return holderId === undefined ? 'free' : 'abandoned'
 }
 
+/** The same for all deploys that wait, whatever their places in the queue. */
+export function isAbandoned(facts: LockFacts): boolean {
+  return judgeLock('', facts) === 'abandoned'
+}
+
 /** How long a lock must have looked abandoned, so that a live client has had time to reconnect. */
 export function takeoverDelayMs({ missing }: Pick<LockFacts, 'missing'>): number {
   return missing.length > 0 ? 30_000 : 1000

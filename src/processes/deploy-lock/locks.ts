@@ -10,7 +10,7 @@ import { joinLists, type PeerEndpoint } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import { type DeployLock, deployLocksSince } from '../../store/state/kinds/deploy-locks.ts'
 import type { ReleaseControl } from '../types.ts'
-import { judgeLock, type LockFacts, takeoverDelayMs } from './decide.ts'
+import { isAbandoned, judgeLock, type LockFacts, takeoverDelayMs } from './decide.ts'
 import { type ClaimApp, shareClaims } from './older-nodes.ts'
 import { LockUses } from './uses.ts'
 
@@ -66,8 +66,9 @@ export class DeployLocks {
       const facts = await this.#factsOf(app, stored)
       const verdict = judgeLock(id, facts)
       const nowMs = clock.monotonicMs()
-      const abandonedMs = this.#abandonedMs(app, verdict === 'abandoned' ? stored : undefined)
-      const mayTake = verdict === 'free' || abandonedMs >= takeoverDelayMs(facts)
+      const abandonedMs = this.#abandonedMs(app, isAbandoned(facts) ? stored : undefined)
+      const isDue = verdict === 'abandoned' && abandonedMs >= takeoverDelayMs(facts)
+      const mayTake = verdict === 'free' || isDue
       const isTaken = mayTake && (await this.#store(request, stored))
       // A former holder may have begun a command just before it lost the lock, so look once more.
       if (verdict === 'own' || (isTaken && stored === undefined)) {
