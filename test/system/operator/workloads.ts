@@ -96,7 +96,7 @@ export function composeFiles(deploy: Deploy, addresses: Addresses): Files {
       ports: [8080],
       depends_on: { migrate: { condition: 'service_completed_successfully' } },
       'x-fnd': { host: hostNameOf(source.host) },
-      ...(flaw === 'build' && { build: './missing' }),
+      ...(flaw === 'build' && { image: undefined, build: './broken' }),
       ...(flaw === 'secret' && { secrets: ['missing'] }),
     },
     [source.helper]: {
@@ -108,6 +108,7 @@ export function composeFiles(deploy: Deploy, addresses: Addresses): Files {
   const secrets = flaw === 'secret' ? { secrets: { missing: { external: true } } } : {}
   return {
     'compose.yaml': JSON.stringify({ name: 'shop', services, volumes: { rows: {} }, ...secrets }),
+    'broken/Dockerfile': `FROM ${image}\nCOPY missing /\n`,
     'site/version': String(source.files),
     // The next version deletes this file, and a rollback must bring it back.
     [`site/only-${source.files}`]: 'page',

@@ -10,6 +10,7 @@ import {
   serviceOf,
   servingPositionOf,
   switchTo,
+  type Version,
   valuesOf,
   versionOf,
 } from './state.ts'
@@ -74,7 +75,7 @@ function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   return { isDone: !isBroken, hasJob }
 }
 
-function store(app: App, name: string, version: Service['versions'][number]): void {
+export function store(app: App, name: string, { previous: _own, ...version }: Version): void {
   const service = app.services[name]
   if (service === undefined) {
     app.services[name] = { versions: [version], current: 0, secret: 0, isStopped: false }
@@ -160,7 +161,7 @@ function revert(app: App, { before, after }: Pick<DeployRecord, 'before' | 'afte
   app.job = before.job
 }
 
-export function withoutHistory(service: Service): Service {
+function withoutHistory(service: Service): Service {
   const version = { ...versionOf(service, servingPositionOf(service)), previous: undefined }
   return { versions: [version], current: 0, secret: service.secret, isStopped: service.isStopped }
 }

@@ -1,7 +1,7 @@
 /** The results that the manual allows for each action. */
 import type { Action, SingleAction } from '../actions.ts'
 import type { Target } from '../steps.ts'
-import { deploy, promote, rollBackApp, rollBackWeb, withoutHistory } from './deploys.ts'
+import { deploy, promote, rollBackApp, rollBackWeb, store } from './deploys.ts'
 import {
   hasFailedRollout,
   type Model,
@@ -137,8 +137,12 @@ function saveOrRestore(model: Model, kind: 'backup' | 'restore' | 'snapshot' | '
   }
   if (backup === undefined) return []
   Object.assign(model, structuredClone(backup), { records: [], hasAttempt: false })
-  const { services } = model.app
-  for (const [name, service] of Object.entries(services)) services[name] = withoutHistory(service)
+  // A service that still exists keeps its own versions, and gets that of the backup as a new one.
+  for (const [name, saved] of Object.entries(model.app.services)) {
+    store(app, name, versionOf(saved))
+    const { secret, isStopped } = saved
+    model.app.services[name] = { ...serviceOf(app, name), secret, isStopped, canary: undefined }
+  }
   return [{ model, codes: [0] }]
 }
 
