@@ -93,6 +93,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/production'),
   cases('faults/releases'),
   cases('faults/scaling'),
+  cases('faults/sequences'),
   cases('faults/services'),
   cases('faults/starts'),
   cases('faults/uptime'),
