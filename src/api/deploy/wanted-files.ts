@@ -3,14 +3,13 @@
 import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
-import type { DeployRecord } from '../../model/deploys/record.ts'
+import { type DeployRecord, findOwnRecord } from '../../model/deploys/record.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import {
   areSame,
   fileSourcesOf,
   filesAfterFailure,
   filesAfterRollback,
-  filesOfServices,
   includesAll,
   type WantedFiles,
 } from '../../model/named-volumes/wanted-files.ts'
@@ -55,14 +54,15 @@ export class WantedFilesControl {
    */
   planRollback(appId: string, undone: readonly DeployRecord[]): ObjectCommand[] {
     const { state } = this.#cluster
-    const former = undone.map(({ id }) => state.filesBeforeDeploy(appId, id)).findLast(Boolean)
+    const saved = undone.map(record => state.filesBeforeDeploy(appId, record))
+    const former = saved.findLast(Boolean)
     if (former === undefined) return []
     const changed = undone.flatMap(one => one.changed)
     const switched = this.#fnsOf(appId)
       .filter(fn => !changed.includes(fn.name) && !runsOnce(fn))
       .filter(fn => state.currentVersion(fn).number !== undone[0]?.versions[fn.name])
     const sources = filesAfterRollback(state.wantedFiles(appId), former, switched)
-    return [{ type: 'files.set', appId, sources }]
+    return [{ type: 'files.set', appId, sources, isIncomplete: saved.at(-1) === undefined }]
   }
 
   /** For the rollback of an app. */
@@ -112,10 +112,12 @@ export class WantedFilesControl {
     // After `fnd abort`, the next deploy may have begun.
     if (lockId !== undefined && (state.deployLock(app.name)?.id ?? lockId) !== lockId) return false
     const stored = this.#fnsOf(app.id)
-    const former = state.filesBeforeDeploy(app.id, lockId ?? '') ?? filesOfServices(stored)
+    const { deployMark: mark } = adminRequest
+    const record = mark && findOwnRecord(state.deployRecords(app.id), mark)
+    const former = record && state.filesBeforeDeploy(app.id, record)
     const jobs = fns.filter(runsOnce).map(({ name }) => name)
     const before = state.wantedFiles(app.id)
-    const wanted = filesAfterFailure(before, former, stored, jobs)
+    const wanted = former ? filesAfterFailure(before, former, stored, jobs) : before
     await this.#set(app.id, wanted)
     // A service that this deploy has replaced keeps running. Any other may have crashed meanwhile.
     const isFormer = (fn: Fn): boolean => includesAll(wanted, fileSourcesOf(fn))

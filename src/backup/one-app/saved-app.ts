@@ -15,6 +15,7 @@ import { findRollout } from '../../store/state/kinds/rollouts.ts'
 import { ownerOfSecret, secrets } from '../../store/state/kinds/secrets.ts'
 import { triggers } from '../../store/state/kinds/triggers.ts'
 import { volumes } from '../../store/state/kinds/volumes.ts'
+import { wantedFiles } from '../../store/state/kinds/wanted-files.ts'
 import type { Rows } from '../../store/state/rows.ts'
 
 /** Decrypted values by name. */
@@ -24,6 +25,8 @@ export interface SavedFn {
   /** The version that was serving, since that of an unfinished rollout may never have started. */
   readonly fn: Fn
   readonly wasRollingOut: boolean
+  /** Where services that share a folder have different files, the lowest rank decides. */
+  readonly filesRank: number
   readonly secrets: SecretValues
   readonly triggers: readonly Trigger[]
 }
@@ -70,11 +73,13 @@ export function readSavedApp(rows: Rows, box: SecretBox, name: string): SavedApp
       stored.map(one => [one.name, decrypt(one.sealed, ownerOfSecret(one, one.name), one.name)]),
     )
   }
+  const wanted = wantedFiles.queries(rows).wantedFiles(appId)
   const readFn = (fn: Fn): SavedFn => {
     const rollout = findRollout(rows, fn.id)
     return {
       fn: served({ app, fn, rollout }).fn,
       wasRollingOut: rollout !== undefined,
+      filesRank: rollout ? -1 : wanted.findIndex(({ service }) => service === fn.name),
       secrets: secretsOf(fn.id),
       triggers: triggers.queries(rows).triggers({ appId, fnId: fn.id }, all),
     }

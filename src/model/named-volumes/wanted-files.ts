@@ -91,7 +91,7 @@ export function pointsBelow(target: string, points: readonly string[]): string[]
 /** Jobs come last, because a job that has failed stays stored with files that nothing serves. */
 export function filesOfServices(services: readonly Service[]): FileSource[] {
   return services
-    .toSorted((a, b) => Number(runsOnce(a)) - Number(runsOnce(b)) || (a.name < b.name ? -1 : 1))
+    .toSorted((a, b) => Number(runsOnce(a)) - Number(runsOnce(b)))
     .flatMap(fileSourcesOf)
 }
 
@@ -122,11 +122,14 @@ export function filesAfterStep(wanted: WantedFiles, step: DeployStep): FileSourc
     )
     return staying.includes(source.service) && !isReplaced
   }
-  const isDeployed = (source: FileSource): boolean => includesAll(deployed, [source])
+  // Sources that have no older one ahead of them stay in place, so that a repeat changes nothing.
+  const firstOlder = wanted.findIndex(source => !includesAll(deployed, [source]))
+  const ahead = firstOlder < 0 ? wanted : wanted.slice(0, firstOlder)
+  const behind = wanted.slice(ahead.length).filter(source => !includesAll(needed, [source]))
   return [
-    ...needed.filter(source => !includesAll(wanted, [source])),
-    ...wanted.filter(isDeployed),
-    ...wanted.filter(source => !isDeployed(source) && stays(source)),
+    ...needed.filter(source => !includesAll(ahead, [source])),
+    ...ahead,
+    ...behind.filter(source => includesAll(deployed, [source]) || stays(source)),
   ]
 }
 

@@ -88,7 +88,7 @@ function shows(view: View, path: string, content: string): boolean {
   return isVisible(path, view) || (content === directory && view.covered.includes(path))
 }
 
-function showsAllOf(a: View, b: View): boolean {
+export function showsAllOf(a: View, b: View): boolean {
   return a.subpath === b.subpath && a.covered.every(path => b.covered.includes(path))
 }
 

@@ -4,7 +4,7 @@ import type { ClusterParts } from '../../cluster/parts.ts'
 import { bundlePathOf, volumePathOf } from '../../model/images/mounted-files.ts'
 import { type FileSource, pointsBelow } from '../../model/named-volumes/wanted-files.ts'
 import { joinPath } from './decide.ts'
-import type { FilesVersion, View } from './project-files.ts'
+import { type FilesVersion, showsAllOf, type View } from './project-files.ts'
 import { nameOfText } from './tree.ts'
 
 type Cluster = Pick<ClusterParts, 'store' | 'replicator'>
@@ -27,7 +27,13 @@ export async function findWantedFiles(
   const { state } = cluster.store
   const isStored = state.storedWantedFiles(appId) !== undefined
   const wanted = state.wantedFiles(appId).filter(one => one.volume === volume)
-  const sources = (await Promise.all(wanted.map(one => resolve(cluster, one)))).flat()
+  const sources: Source[] = []
+  // A start must not depend on the bundle of a source that decides nothing.
+  for (const source of wanted) {
+    const view = viewOf(source.subpath, source.covered)
+    if (!sources.some(one => showsAllOf(one, view)))
+      sources.push(...(await resolve(cluster, source)))
+  }
   return { id: isStored ? idOf(sources) : undefined, sources }
 }
 

@@ -1,6 +1,7 @@
 /** The wanted files of synced volumes follow deploys, rollouts and rollbacks. */
 
 import { expect, test } from 'bun:test'
+import type { DeployRecord } from '../../../src/model/deploys/record.ts'
 import {
   fileSourcesOf,
   filesAfterFailure,
@@ -64,6 +65,38 @@ test('nothing is stored until all nodes are upgraded, and the files change', () 
   expect(shop.wanted()).toBe('worker1 job3')
 })
 
+test('the newest files count as wanted, if an earlier release has skipped a service', () => {
+  using shop = openShop()
+  shop.deploy('worker', 2, { atMs: 9e12 })
+  expect(textOf(shop.state.wantedFiles('a'))).toBe('worker2 web1 job1')
+})
+
+test('a restore ranks the services as it writes them, also those that are unchanged', () => {
+  using shop = openShop()
+  shop.run({ type: 'cluster.version', version: 12 })
+  shop.run({
+    type: 'files.set',
+    appId: 'a',
+    sources: filesOf(service('web', 2), service('job', 2)),
+  })
+  const patch = { annotations: { 'fnd.io/restoring': 'true' } }
+  shop.run({ type: 'app.update', id: 'a', atMs: 3, patch })
+  for (const id of ['web', 'worker', 'job'])
+    shop.run({ type: 'fn.update', id, atMs: 3, patch: { image: 'box:1' } })
+  expect(shop.wanted()).toBe('worker1 web1 job1')
+})
+
+test('a rollback to before a deploy of an earlier release follows the services', () => {
+  using shop = openShop()
+  shop.deploy('web', 2)
+  shop.run({ type: 'cluster.version', version: 12 })
+  const sources = shop.state.wantedFiles('a')
+  const back = { type: 'fn.traffic', id: 'web', atMs: 4, shares: [{ version: 1, percent: 100 }] }
+  const commands = [back, { type: 'files.set', appId: 'a', sources, isIncomplete: true }]
+  shop.run({ type: 'batch', commands } as Command)
+  expect(shop.wanted()).toBe('web1 worker1 job1')
+})
+
 test('the files of the version that a service is to run come first', () => {
   using shop = openShop()
   shop.run({ type: 'cluster.version', version: 12 })
@@ -95,7 +128,7 @@ test('the files from before a deploy are saved once, and keep their bundles whil
   for (const release of [2, 3]) shop.run(set('first', release))
   shop.run({ type: 'deploy.record', deploy: markOf('second') })
   shop.run(set('second', 4))
-  const before = (id: string) => textOf(shop.state.filesBeforeDeploy('a', id))
+  const before = (id: string) => textOf(shop.state.filesBeforeDeploy('a', { id } as DeployRecord))
   expect([before('first'), before('second'), bundles()]).toEqual([undefined, 'web3', [...'134']])
   shop.run(set('third', 5))
   expect([before('second'), before('third')]).toEqual(['web3', 'web4'])
@@ -114,6 +147,14 @@ test('a step of a deploy changes only the folders that its services mount', () =
   const last = { present: [db(2), ...others], others: step.present, staying }
   expect(filesAfterStep(third, last)).toEqual(third)
   expect(textOf(filesAfterStep(third, { ...last, staying: [] }))).toBe('web2 job2 db2')
+})
+
+test('a step that does not mount a folder leaves the files of a failed rollout behind', () => {
+  const wanted = filesOf(service('web', 1), service('worker', 2))
+  const present = [service('db', 2, { name: 'conf' })]
+  const others = [service('web', 2), service('worker', 2)]
+  const step = { present, others, staying: ['web', 'worker'] }
+  expect(textOf(filesAfterStep(wanted, step))).toBe('db2 web1 worker2')
 })
 
 test('a folder that is deployed without files keeps its source', () => {

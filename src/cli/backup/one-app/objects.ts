@@ -38,7 +38,8 @@ export async function writeObjects(
   await writePendingSecrets(client, app_id, saved)
   await releasePorts(session, saved, present)
   const restored = new Map<string, SavedFn>()
-  for (const one of saved.fns) {
+  // A shared folder gets the files of the service that is written last.
+  for (const one of saved.fns.toSorted((a, b) => b.filesRank - a.filesRank)) {
     const old = present.fns.find(({ name }) => name === one.fn.name)
     if (old !== undefined) await endCanary(session, old.id)
     const id = await writeFn(session, app_id, one, old)

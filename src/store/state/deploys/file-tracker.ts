@@ -3,13 +3,13 @@
  * also saves the files that a deploy replaces, for its rollback.
  */
 
+import { type DeployMark, findOwnRecord } from '../../../model/deploys/record.ts'
 import {
   areSame,
   bundleOf,
   type FileSource,
   fileSourcesOf,
   filesAfterChange,
-  filesOfServices,
   isSamePlace,
   mountsPlaceOf,
   type WantedFiles,
@@ -20,8 +20,16 @@ import { type Command, stepsIn } from '../commands.ts'
 import { findApp } from '../kinds/apps.ts'
 import { findFn } from '../kinds/fns.ts'
 import { versionsOf } from '../kinds/versions.ts'
-import { findWantedFiles, putWantedFiles, serviceOf, servicesOf } from '../kinds/wanted-files.ts'
+import {
+  deployKeyOf,
+  findWantedFiles,
+  presumedFilesOf,
+  putWantedFiles,
+  serviceOf,
+  servicesOf,
+} from '../kinds/wanted-files.ts'
 import { clusterVersionOf, type Rows, type Tx } from '../rows.ts'
+import { restoringSetting } from './recorder.ts'
 import { recordsOf } from './records.ts'
 
 interface ServiceChange {
@@ -40,22 +48,44 @@ export function prepareWantedFiles(tx: Tx, command: Command): (() => void) | und
   const replaced = new Map(setting.map(({ appId }) => [appId, findWantedFiles(tx, appId, '')]))
   return () => {
     const changes = touched.map(one => ({ ...one, after: serviceOf(tx, one.id) }))
-    const appIds = changes.filter(changesFiles).map(({ before, after }) => (after ?? before)?.appId)
-    for (const appId of new Set([...replaced.keys(), ...appIds])) {
-      if (appId === undefined || findApp(tx, appId) === undefined) continue
-      const own = changes.filter(({ before, after }) => (after ?? before)?.appId === appId)
+    const isRestored = (change: ServiceChange): boolean => restores(tx, steps, change)
+    const followed = changes.filter(one => changesFiles(one) || isRestored(one))
+    for (const appId of new Set([...replaced.keys(), ...followed.map(appIdOf)])) {
+      if (findApp(tx, appId) === undefined) continue
       const services = [
         ...servicesOf(tx, appId).filter(({ id }) => !fnIds.has(id)),
-        ...own.flatMap(({ before }) => before ?? []),
+        ...changes.flatMap(({ before }) => (before?.appId === appId ? before : [])),
       ]
-      const stored = replaced.has(appId) ? replaced.get(appId) : findWantedFiles(tx, appId, '')
-      const former = stored ?? filesOfServices(services)
-      if (!replaced.has(appId))
-        putWantedFiles(tx, appId, '', own.filter(changesFiles).reduce(follow, former))
-      const { id = '', undoes } = command.deploy ?? {}
-      if (id !== '' && undoes === undefined) saveFormer(tx, { appId, id }, former, services)
+      const stored = findWantedFiles(tx, appId, '')
+      const former =
+        (replaced.has(appId) ? replaced.get(appId) : stored) ?? presumedFilesOf(tx, services)
+      const isSet = setting.some(one => one.appId === appId && !one.isIncomplete)
+      let wanted = stored ?? former
+      for (const change of isSet ? [] : followed.filter(one => appIdOf(one) === appId)) {
+        const { before, after } = change
+        if (isRestored(change)) wanted = filesAfterChange(wanted, after, undefined)
+        wanted = filesAfterChange(wanted, isRestored(change) ? undefined : before, after)
+      }
+      putWantedFiles(tx, appId, '', wanted)
+      const { deploy: mark } = command
+      if (mark !== undefined && mark.undoes === undefined && !areSame(wanted, former))
+        saveFormer(tx, { appId, mark }, former, services)
     }
   }
+}
+
+function appIdOf({ before, after }: ServiceChange): string {
+  return (after ?? before)?.appId ?? ''
+}
+
+/**
+ * The restore of an app writes each of its services, and last those whose files the backup wanted.
+ * Each therefore comes first in turn, also if it has not changed.
+ */
+function restores(rows: Rows, steps: readonly Command[], { id, after }: ServiceChange): boolean {
+  if (after === undefined || fileSourcesOf(after).length === 0) return false
+  const isWritten = steps.some(one => one.type === 'fn.update' && one.id === id && one.patch.image)
+  return isWritten && findApp(rows, after.appId)?.annotations[restoringSetting] === 'true'
 }
 
 function fnIdOf(step: Command): string[] {
@@ -68,25 +98,25 @@ function changesFiles({ before, after }: ServiceChange): boolean {
   return !areSame(before ? fileSourcesOf(before) : [], after ? fileSourcesOf(after) : [])
 }
 
-function follow(wanted: WantedFiles, { before, after }: ServiceChange): WantedFiles {
-  return filesAfterChange(wanted, before, after)
-}
-
 /** Saves the files from before a deploy at its first change, for as long as it has a record. */
 function saveFormer(
   tx: Tx,
-  { appId, id }: { readonly appId: string; readonly id: string },
+  { appId, mark }: { readonly appId: string; readonly mark: DeployMark },
   former: WantedFiles,
   services: readonly Fn[],
 ): void {
+  const records = recordsOf(tx, appId)
+  const record = findOwnRecord(records, mark)
+  // A deploy that has changed nothing else yet gets its record later.
+  const id = record ? deployKeyOf(record) : mark.id
+  if (id === '' || findWantedFiles(tx, appId, id) !== undefined) return
   const wanted = findWantedFiles(tx, appId, '') ?? []
-  if (areSame(wanted, former) || findWantedFiles(tx, appId, id) !== undefined) return
   const added = wanted.filter(source => !former.some(one => isSamePlace(one, source)))
   putWantedFiles(tx, appId, id, [
     ...former,
     ...added.flatMap(one => olderSourcesOf(tx, one, services)),
   ])
-  const kept = JSON.stringify(['', id, ...recordsOf(tx, appId).map(one => one.id)])
+  const kept = JSON.stringify(['', id, ...records.map(deployKeyOf)])
   const sql = `DELETE FROM wanted_files
     WHERE app_id = ? AND deploy_id NOT IN (SELECT value FROM json_each(?))`
   tx.run(sql, appId, kept)

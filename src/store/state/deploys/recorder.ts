@@ -34,7 +34,7 @@ import {
 
 /** The most unchanged functions that a record lists. Changing this needs a new command version. */
 const unchangedMax = 200
-const restoringSetting = 'fnd.io/restoring'
+export const restoringSetting = 'fnd.io/restoring'
 
 type Recorded = App | RecordedFn | Trigger
 

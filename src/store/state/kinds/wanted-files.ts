@@ -4,7 +4,9 @@
  */
 
 import * as is from '../../../base/shape.ts'
+import type { DeployRecord } from '../../../model/deploys/record.ts'
 import {
+  bundleOf,
   filesOfServices,
   isFileSource,
   type WantedFiles,
@@ -17,6 +19,7 @@ import { type Rows, type Tx, text } from '../rows.ts'
 import { findApp } from './apps.ts'
 import { findFn } from './fns.ts'
 import { findRollout } from './rollouts.ts'
+import { versionsOf } from './versions.ts'
 
 /** `deploy_id` is `''` for the present files, and otherwise names the deploy that replaced them. */
 const tables = `
@@ -30,7 +33,12 @@ export type WantedFilesCommand = CommandOf<typeof rules>
 const rules = {
   'files.set': rule(
     wantedFilesSince,
-    { appId: is.text, sources: is.array(isFileSource) },
+    {
+      appId: is.text,
+      sources: is.array(isFileSource),
+      /** The services that the same batch switches to other files then come before `sources`. */
+      isIncomplete: is.optional(is.boolean),
+    },
     (tx, { appId, sources }) => {
       if (findApp(tx, appId) === undefined) return conflict('app-not-found')
       putWantedFiles(tx, appId, '', sources)
@@ -44,10 +52,10 @@ const queries = (rows: Rows) => ({
   storedWantedFiles: (appId: string) => findWantedFiles(rows, appId, ''),
   /** Without a row, these are the files of the versions that the app's services run. */
   wantedFiles: (appId: string): WantedFiles =>
-    findWantedFiles(rows, appId, '') ?? filesOfServices(servicesOf(rows, appId)),
+    findWantedFiles(rows, appId, '') ?? presumedFilesOf(rows, servicesOf(rows, appId)),
   /** Undefined if that deploy has not changed them. */
-  filesBeforeDeploy: (appId: string, deployId: string) =>
-    deployId === '' ? undefined : findWantedFiles(rows, appId, deployId),
+  filesBeforeDeploy: (appId: string, deploy: DeployRecord) =>
+    findWantedFiles(rows, appId, deployKeyOf(deploy)),
 })
 
 const damage: DamagePolicies<typeof tables> = { wanted_files: { row: 'absent' } }
@@ -81,6 +89,27 @@ export function serviceOf(rows: Rows, fnId: string): Fn | undefined {
 }
 
 export function servicesOf(rows: Rows, appId: string): Fn[] {
-  const ids = rows.all('SELECT id FROM fns WHERE app_id = ? ORDER BY id', appId)
+  const ids = rows.all('SELECT id FROM fns WHERE app_id = ? ORDER BY name', appId)
   return ids.flatMap(row => serviceOf(rows, text(row, 'id')) ?? [])
+}
+
+/** The record of a client without a lock has no ID. */
+export function deployKeyOf({ id, number }: Pick<DeployRecord, 'id' | 'number'>): string {
+  return id || `#${number}`
+}
+
+/** The files of an app without a row. The newest come first, since a deploy may skip a service. */
+export function presumedFilesOf(rows: Rows, services: readonly Fn[]): WantedFiles {
+  const deployedMsOf = (service: Fn): number => {
+    const fn = findFn(rows, service.id)
+    const isSame = (annotations: Fn['annotations']): boolean =>
+      bundleOf({ ...service, annotations }) === bundleOf(service)
+    const versions = fn ? versionsOf(rows, fn) : []
+    return versions.find(({ content }) => isSame(content.annotations))?.createdMs ?? 0
+  }
+  const ranked = services
+    .filter(service => bundleOf(service) !== undefined)
+    .map(service => ({ service, atMs: deployedMsOf(service) }))
+    .sort((a, b) => b.atMs - a.atMs || (a.service.name < b.service.name ? -1 : 1))
+  return filesOfServices(ranked.map(({ service }) => service))
 }
