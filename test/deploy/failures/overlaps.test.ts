@@ -41,6 +41,16 @@ test('a rollback after a deploy that was killed in its build changes nothing', a
   }
 })
 
+test('a restore of the app forgets the failed deploy before it', async () => {
+  using work = new Workspace(fnd, { 'app.yaml': project('saved'), 'pay.js': respondsWith('one') })
+  await work.ok('deploy')
+  await work.ok('backup fnd.backup')
+  work.write({ 'app.yaml': project('saved', "    build: ['false']\n") })
+  await work.fails('deploy')
+  await work.ok('restore fnd.backup --app saved --yes')
+  expect(await work.fails('rollback saved')).toStartWith('1 ')
+})
+
 test('a failure beside a running deploy neither waits for it nor undoes it', async () => {
   using gate = new Gate()
   const files = { 'old.js': respondsWith('old'), 'bad.js': `import './missing.js'` }

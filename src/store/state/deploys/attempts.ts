@@ -83,6 +83,10 @@ export function dropEarlierAttempts(
   tx.run(sql, appId, id, atMs - ageMs, JSON.stringify(['', ...changed]))
 }
 
+export function dropAttempts(tx: Tx, appId: string): void {
+  tx.run('DELETE FROM deploy_attempts WHERE app_id = ?', appId)
+}
+
 function findAttempt(rows: Rows, appId: string, target: string): DeployAttempt | undefined {
   const sql = 'SELECT * FROM deploy_attempts WHERE app_id = ? AND target = ?'
   const row = rows.get(sql, appId, target)

@@ -22,7 +22,7 @@ import { findTrigger } from '../kinds/triggers.ts'
 import { findUntriedVersion } from '../kinds/untried-versions.ts'
 import { currentOf, versionsOf } from '../kinds/versions.ts'
 import { number, type Tx, text } from '../rows.ts'
-import { dropEarlierAttempts } from './attempts.ts'
+import { dropAttempts, dropEarlierAttempts } from './attempts.ts'
 import {
   dropOldRecords,
   expireRecords,
@@ -51,8 +51,12 @@ interface Changed extends Reference {
 /** Call this before the change, and the function that it returns after the change has succeeded. */
 export function prepareDeployRecord(tx: Tx, command: Command): (() => void) | undefined {
   // A restore replaces the whole app, so the deploys before it can no longer be undone.
-  if (command.type === 'app.update' && command.patch.annotations?.[restoringSetting] === 'true')
-    return () => expireRecords(tx, command.id)
+  if (command.type === 'app.update' && command.patch.annotations?.[restoringSetting] === 'true') {
+    return () => {
+      expireRecords(tx, command.id)
+      dropAttempts(tx, command.id)
+    }
+  }
   const mark = command.deploy
   if (mark === undefined) return undefined
   const steps = stepsIn(command)
