@@ -19,6 +19,7 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
     'test/system/docker/service-volumes.test.ts',
     'test/system/cluster/volume-failover.test.ts',
   ],
+  'random commands': ['test/system/operator/short-run.test.ts'],
   'the newest cases': ['shared/faults/sequences'],
   backups: ['test/system/offsite/offsite.test.ts'],
   'the console': ['test/system/console/console.test.ts'],

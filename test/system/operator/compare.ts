@@ -111,7 +111,7 @@ function faultOf(outcome: Outcome, seen: Seen, before: readonly Seen[], now: rea
   return isOld && replaced?.includes(service) ? 'was not restarted' : undefined
 }
 
-function compareFiles({ app, data, workload }: Model, seen: Seen): Difference[] {
+function compareFiles({ app, data, workload, leftOver }: Model, seen: Seen): Difference[] {
   const { service, names } = seen
   const numbersOf = (prefix: string) =>
     names
@@ -121,7 +121,8 @@ function compareFiles({ app, data, workload }: Model, seen: Seen): Difference[] 
   if (service === 'db') return expectEqual('data', 'the rows', numbersOf('row-'), data.rows)
   if (workload !== 'compose') return []
   // A service that has started with the files of a failed deploy keeps running.
-  const atStart = service !== 'web' && hasFailedRollout(app) ? app.files : seen.filesAtStart
+  const mayBeStale = service === leftOver || (service !== 'web' && hasFailedRollout(app))
+  const atStart = mayBeStale ? app.files : seen.filesAtStart
   return [
     ...expectEqual('data', `the uploads that ${service} sees`, numbersOf('upload-'), data.uploads),
     ...expectEqual('files', `the version of the folder in ${service}`, seen.files, app.files),

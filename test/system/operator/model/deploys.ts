@@ -70,7 +70,8 @@ function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   }
   store(app, 'web', version)
   store(app, source.helper, { release: 1, files: source.files, config: 0, isBroken: false })
-  if (flag === '--prune') delete app.services[source.helper === 'mail' ? 'post' : 'mail']
+  model.leftOver = source.helper === 'mail' ? 'post' : 'mail'
+  if (flag === '--prune') delete app.services[model.leftOver]
   if (!isBroken) app.files = source.files
   return { isDone: !isBroken, hasJob }
 }

@@ -65,6 +65,8 @@ export interface Model extends Setup {
   serial: number
   /** The last deploy has failed without changing `web`, so the rollback of `web` stops at it. */
   hasAttempt?: boolean
+  /** The last deploy has left this service as it is, so it may have started with older files. */
+  leftOver?: string
   backup?: { app: App; data: Data }
   snapshot?: number[]
   drained?: number | undefined
