@@ -38,7 +38,7 @@ const methodsSince: Readonly<Record<number, string>> = {
       app.starts deploy-lock.uses rollouts.stop-replaced service.first-failures services.usage
       volume.snapshot-app volume.snapshot-together
       volume.claim-uploads volume.collect-uploads volume.written-upload`,
-  12: 'volume.add-subfolders',
+  12: 'volume.add-subfolders volume.refresh-files',
 }
 
 /** Methods for files are defined once, with the name of the kind as their prefix. */

@@ -79,7 +79,8 @@ export class ControlClients {
     ])
     const id = this.#prng.pick(serviceIds)
     // Every other change also has a setting of the newest version, which the gate must hold back.
-    const newest = ++this.#settingChanges % 2 === 0 ? { [newestSetting.name]: 'false' } : {}
+    const newest =
+      ++this.#settingChanges % 2 === 0 ? { [newestSetting.name]: newestSetting.value } : {}
     const patch = { annotations: { ...annotations, ...newest } }
     await state.propose({ type: 'fn.update', id, atMs: 1, patch })
   }
