@@ -59,9 +59,16 @@ function unservedIn(state: Reads, appId: string): IsUnserved {
   return (record, later) => {
     const found = later.toReversed().flatMap(fnsOf)
     return fnsOf(record).some(({ before, after }) => {
-      if (!before || !after || !hasNewVersion(before, after)) return false
+      if (!before || !after) return false
+      // A repeat makes no new version, but tries that of the failed deploy again.
+      if (!hasNewVersion(before, after) && before.servedVersion === before.version) return false
       const next = found.find(one => one.before?.fn.id === after.fn.id)?.before
-      if (next) return next.version === after.version && next.servedVersion !== next.version
+      // The versions of a stopped service have never served either, although their deploys passed.
+      const mayHaveFailed = next?.rollout !== undefined || record.hasFailed === true
+      if (next)
+        return (
+          mayHaveFailed && next.version === after.version && next.servedVersion !== next.version
+        )
       const { failure, previous } = state.rollout(after.fn.id) ?? {}
       return failure !== undefined && previous?.version === before.servedVersion
     })

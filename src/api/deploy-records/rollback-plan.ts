@@ -38,6 +38,7 @@ export class RollbackPlan {
   /** The number of the newest deploy, by which the messages name all of them. */
   readonly #number: number
   readonly #atMs: number
+  readonly #keepsSwitches: boolean
   /** The functions that the app will have, by name. */
   readonly #fns: Map<string, Fn>
   /** A function that was removed comes back under a new ID. */
@@ -46,8 +47,12 @@ export class RollbackPlan {
   readonly #writes: ObjectCommand[] = []
   readonly #removedTriggerIds = new Set<string>()
 
-  /** `deploys` follow each other, and begin with the newest. */
-  constructor(deps: Deps, app: App, deploys: readonly DeployRecord[]) {
+  /**
+   * `deploys` follow each other, and begin with the newest. With `keepsSwitches`, a function stays
+   * at a version that somebody has switched it to since.
+   */
+  constructor(deps: Deps, app: App, deploys: readonly DeployRecord[], keepsSwitches = false) {
+    this.#keepsSwitches = keepsSwitches
     this.#deps = deps
     this.#app = app
     this.#deploys = deploys
@@ -128,6 +133,8 @@ export class RollbackPlan {
       else this.#report('keep', [name], ['stays, because it was created again afterwards'])
     } else if (now === undefined)
       this.#report('keep', [name], ['was removed afterwards, and does not come back'])
+    else if (this.#keepsSwitches && this.#deps.state.currentVersion(now).number !== after.version)
+      this.#report('keep', [name], ['stays, because its version was changed afterwards'])
     else this.#revertFn(before, after, now)
   }
 

@@ -50,13 +50,13 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
     throw impossible(
       `the next deploy of ${app.name} to undo is ${undone.number}, not ${input.deploy}`,
     )
-  const plan = new RollbackPlan(deps, app, targets)
+  const plan = new RollbackPlan(deps, app, targets, input.alone === true)
   for (const { number } of targets.length > 0 ? skippedWithJobs(records, undone) : [])
     plan.warnings.push(
       `warning: this skips deploy ${number}, which ran a job but changed no service, ` +
         `and undoes deploy ${undone.number}`,
     )
-  const commands = [...plan.commands, ...deps.wantedFiles.planRollback(app.id, targets)]
+  const commands = deps.wantedFiles.completeRollback(app.id, targets, plan.commands)
   if (commands.length > batchMax)
     throw impossible(`a rollback can make at most ${batchMax} changes; deploy the earlier files`)
   const first = targets.at(-1)?.number ?? Infinity

@@ -49,20 +49,24 @@ export class WantedFilesControl {
   }
 
   /**
-   * The step that sets the files back to before these deploys, which are given newest first.
+   * Adds the step that sets the files back to before these deploys, which are given newest first.
    * Without saved files, as for a record of 0.8.0, the files follow the services that go back.
    */
-  planRollback(appId: string, undone: readonly DeployRecord[]): ObjectCommand[] {
+  completeRollback(
+    appId: string,
+    undone: readonly DeployRecord[],
+    commands: readonly ObjectCommand[],
+  ): readonly ObjectCommand[] {
     const { state } = this.#cluster
     const saved = undone.map(record => state.filesBeforeDeploy(appId, record))
     const former = saved.findLast(Boolean)
-    if (former === undefined) return []
-    const changed = undone.flatMap(one => one.changed)
+    if (former === undefined) return commands
     const switched = this.#fnsOf(appId)
-      .filter(fn => !changed.includes(fn.name) && !runsOnce(fn))
+      .filter(fn => !runsOnce(fn) && !commands.some(one => 'id' in one && one.id === fn.id))
       .filter(fn => state.currentVersion(fn).number !== undone[0]?.versions[fn.name])
     const sources = filesAfterRollback(state.wantedFiles(appId), former, switched)
-    return [{ type: 'files.set', appId, sources, isIncomplete: saved.at(-1) === undefined }]
+    const isIncomplete = saved.at(-1) === undefined
+    return [...commands, { type: 'files.set', appId, sources, isIncomplete }]
   }
 
   /** For the rollback of an app. */

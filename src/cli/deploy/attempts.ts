@@ -5,6 +5,7 @@
  */
 
 import { CliError } from '../../base/cli-error.ts'
+import { newIdSource } from '../../base/random-ids.ts'
 import { isUnknownRoute } from '../provenance.ts'
 import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
@@ -15,9 +16,11 @@ const reportTimeoutMs = 5000
 interface Attempt {
   /** Undefined if any function of the app may be concerned. */
   readonly functions: string[] | undefined
-  /** Undefined if the server has not taken the report. */
-  id?: string
-  /** Why the server has not taken the report, if the user should know. */
+  /** The client chooses it, because the server may take a report whose response is lost. */
+  readonly id: string
+  /** Whether the server may have taken a report. */
+  mayBeStored?: boolean
+  /** Why the last report has failed, if the user should know. */
   problem?: string | undefined
 }
 
@@ -34,6 +37,8 @@ export class DeployAttempts {
   readonly #flags: Flags
   /** By the name of the app. */
   readonly #open = new Map<string, Attempt>()
+  readonly #ids = newIdSource()
+  #hasBegun = false
 
   constructor(session: Session, flags: Flags) {
     this.#session = session
@@ -43,14 +48,16 @@ export class DeployAttempts {
   /** Call this as soon as the app is known. A repeated call does nothing. */
   async begin(app: string, functions?: readonly string[]): Promise<void> {
     if (app === '' || this.#open.has(app)) return
-    const attempt: Attempt = { functions: functions && [...functions] }
+    const attempt: Attempt = { id: this.#ids.next(), functions: functions && [...functions] }
+    this.#hasBegun = true
     this.#open.set(app, attempt)
     await this.#report(app, attempt)
   }
 
   /** The ID that the deploy's lock must have, which connects the attempt with its record. */
   idOf(app: string): string | undefined {
-    return this.#open.get(app)?.id
+    const attempt = this.#open.get(app)
+    return attempt?.mayBeStored ? attempt.id : undefined
   }
 
   /** Reports the failure of `work` for all apps that have begun, and passes its error on. */
@@ -63,8 +70,8 @@ export class DeployAttempts {
         this.#session.terminal.note(
           'this deploy has changed nothing, so there is nothing to roll back',
         )
-      if (this.#open.size === 0 && app)
-        this.#open.set(app, { functions: name === undefined ? undefined : [name] })
+      const functions = name === undefined ? undefined : [name]
+      if (!this.#hasBegun && app) this.#open.set(app, { id: this.#ids.next(), functions })
       await Promise.all(Array.from(this.#open, entry => this.#fail(...entry)))
       this.#open.clear()
       throw error
@@ -89,8 +96,9 @@ export class DeployAttempts {
   }
 
   async #fail(app: string, attempt: Attempt): Promise<void> {
+    const wasReported = attempt.mayBeStored && attempt.problem === undefined
     await this.#report(app, attempt)
-    if (attempt.id !== undefined || attempt.problem === undefined) return
+    if (wasReported || attempt.problem === undefined) return
     this.#session.terminal.note(
       `warning: this failure is not recorded, so a rollback of ${app} may undo the deploy ` +
         `before it: ${attempt.problem}`,
@@ -102,10 +110,10 @@ export class DeployAttempts {
     const problem = await problemOf(async signal => {
       const { client } = this.#session
       const input = { app, body, signal }
-      const response = await client.open('POST /fnd/v1/deploy-attempts/:app', input)
-      attempt.id = (await client.read(response)).id
+      await client.read(await client.open('POST /fnd/v1/deploy-attempts/:app', input))
     })
     attempt.problem = problem && !isExpected(problem) ? problem.message : undefined
+    attempt.mayBeStored ||= problem === undefined || attempt.problem !== undefined
   }
 }
 

@@ -80,6 +80,8 @@ async function storeUnderLock(
       },
     )
     await target.finish?.()
+    // The failure of another app, or of a later check, must not mark this deploy as failed.
+    await attempts?.end([name])
     return [target, result]
   }
   return withDeployLock(session, name, run, attempts?.idOf(name))

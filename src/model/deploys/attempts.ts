@@ -30,7 +30,8 @@ export function withFailedTries(
   for (const record of records.filter(one => one.number < last.number && isInEffect(one))) {
     // A deploy that has stored everything and failed only its checks may have been repaired by
     // hand, and have served well since. It therefore goes only with a repeat that changed nothing.
-    const isRepeated = record.hasFailed && group.every(one => one.changed.length === 0)
+    const isRepeat = (one: DeployRecord): boolean => one.changed.length === 0 && !one.isAttempt
+    const isRepeated = record.hasFailed && (isRepeat(record) || group.every(isRepeat))
     if (!(record.isAttempt || isRepeated || isUnserved(record, group))) break
     group.push(record)
   }

@@ -1,11 +1,11 @@
 /** The first phase of a start: the cluster, and the parts that must outlive every call. */
 
-import { randomBytes } from 'node:crypto'
 import type { AccessLog } from '../../access-log/access-log.ts'
 import { openAccessLog } from '../../access-log/open.ts'
 import { onFatalFault, onFault } from '../../base/faults.ts'
-import { IdSource } from '../../base/ids.ts'
+import type { IdSource } from '../../base/ids.ts'
 import type { Logger } from '../../base/log.ts'
+import { newIdSource } from '../../base/random-ids.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { commit, version } from '../../base/version.ts'
 import { PeerCalls, type PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
@@ -100,12 +100,4 @@ export async function openFoundation(
     redis,
     monitoring,
   }
-}
-
-function newIdSource(): IdSource {
-  const random = randomBytes(10)
-  return new IdSource(systemClock, {
-    machine: random.readBigUInt64BE(0) >> 16n,
-    counter: random.readUInt32BE(6),
-  })
 }

@@ -215,3 +215,48 @@ test('a failed deploy and its fix are undone together, without what was set betw
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 2')
 }, 60_000)
+
+test('a failure, its unchanged repeat and its fix are undone together', async () => {
+  using shop = await deployedStack()
+  for (const _ of [1, 2]) await shop.fail(stack(shop.app, 4, true))
+  shop.user.write(stack(shop.app, 4))
+  await shop.user.ok('deploy')
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await shop.serves()).toBe('release 3')
+}, 60_000)
+
+test('the deploys of a stopped service do not count as failed', async () => {
+  using shop = await deployedStack()
+  await shop.user.ok(`stop ${shop.app}/web`)
+  for (const number of [4, 5, 6]) {
+    shop.user.write(stack(shop.app, number))
+    await shop.user.ok('deploy')
+  }
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await shop.serves()).toBe('release 5')
+}, 60_000)
+
+test("another app's failure does not make a good deploy a failed one", async () => {
+  using shop = await deployedTwice()
+  const filesOf = (dir: string, app: string, code: string) => ({
+    [`apps/${dir}/app.yaml`]: projectOf(app),
+    [`apps/${dir}/pay.ts`]: code,
+  })
+  const broken = filesOf('b', `${shop.app}b`, unstartable['pay.ts'])
+  shop.user.write({ ...filesOf('a', shop.app, release(4)), ...broken })
+  await shop.user.fails('deploy apps')
+  expect(await shop.serves()).toBe('release 4')
+  await shop.fail(unstartable)
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await shop.serves()).toBe('release 4')
+}, 60_000)
+
+test('the rollback of a deploy alone leaves a version that was chosen meanwhile', async () => {
+  using shop = await deployedTwice()
+  shop.user.write({ 'pay.ts': release(3) })
+  await shop.user.ok('deploy')
+  await shop.user.ok(`rollback ${shop.app}/pay v1`)
+  const [{ id }] = (await fnd.ok(`GET /v2/apps?name=${shop.app}`)).items
+  await fnd.ok(`POST /fnd/v1/apps/${id}/rollback`, { deploy: 3, alone: true })
+  expect(await shop.serves()).toBe('release 1')
+})
