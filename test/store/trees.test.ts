@@ -1,7 +1,7 @@
 import { afterAll, describe, expect, test } from 'bun:test'
 import { existsSync, readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { Bundles } from '../../src/store/bundles/bundles.ts'
+import { Bundles, storedTreeLimits } from '../../src/store/bundles/bundles.ts'
 import type { TreeEntry } from '../../src/store/bundles/trees/entries.ts'
 import { blockBytesMax, frameOf } from '../../src/store/bundles/trees/frames.ts'
 import { runTreeTask } from '../../src/store/bundles/trees/tasks.ts'
@@ -190,19 +190,37 @@ describe('refusals', () => {
   })
 })
 
+const mounted = Object.fromEntries(Object.entries(packages).map(([at, text]) => [`0/${at}`, text]))
+
 test('only mounted files may link out of their tree, also if trees share pages', async () => {
   await using bundles = new Bundles(newPath())
-  const mounts = [{ target: '/a', isReadOnly: true }]
+  const mounts = [{ target: '/lib', isReadOnly: true }]
   const manifestOf = (more = {}) => JSON.stringify({ version: 1, kind: 'files', mounts, ...more })
   const outside = newPath()
-  const files = { ...packages, '0/a': '', 'z/link': `-> ${outside}` }
+  const files = { ...mounted, '0/lib/z/link': `-> ${outside}` }
   const linked = treeOf({ ...files, 'fnd.json': manifestOf({ hasOuterLinks: true }) })
   await sendTree(bundles, linked)
   expect(await copyOf(bundles, linked.hash)).toEqual(files)
   for (const tree of [treeOf(files), treeOf({ ...files, 'fnd.json': manifestOf() })])
     await expect(sendTree(bundles, tree)).rejects.toThrow('links to something outside')
 
-  const service = treeOf({ ...packages, '0/a': '', 'z/link/a': '' })
+  const service = treeOf({ ...mounted, '0/lib/z/link/a': '' })
   await sendTree(bundles, service)
   expect(bundles.trees.layout.baseOf(service.hash)).toBeUndefined()
+})
+
+test.each<TreeFiles>([
+  { 'claim.json': '{}' },
+  { 'claim.json.partial': '-> 0/a' },
+  { '0.taken/': '' },
+  { '0/ab': '' },
+  { '1/a': '' },
+])('mounted files with %j are refused, and a stored copy lacks it', async extra => {
+  await using bundles = new Bundles(newPath())
+  const mounts = [{ target: '/a', isReadOnly: false }]
+  const manifest = JSON.stringify({ version: 1, kind: 'files', mounts })
+  const tree = treeOf({ '0/a/b': 'b', ...extra, 'fnd.json': manifest })
+  await expect(sendTree(bundles, tree)).rejects.toThrow('belongs to none of its mounts')
+  await bundles.putTree(tree.hash, framesOf(tree, [...tree.objects.keys()]), storedTreeLimits)
+  expect(await copyOf(bundles, tree.hash)).toEqual({ '0/a/b': 'b' })
 })

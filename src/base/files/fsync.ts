@@ -99,9 +99,11 @@ export function replaceFile(
 ): void {
   // With a fixed name, the next write removes what a crash has left.
   const draft = isShared ? `${path}.${process.pid}.partial` : `${path}.partial`
+  // A draft that exists could be a link, or have another mode.
+  rmSync(draft, { force: true })
   try {
     if (typeof content === 'function') content(draft)
-    else writeFileSync(draft, content, { mode })
+    else writeFileSync(draft, content, { mode, flag: 'wx' })
     if (sync !== 'none') fsyncFile(draft)
     renameSync(draft, path)
   } finally {

@@ -4,12 +4,14 @@
  * claim is a file, so it outlasts a crash of fnd.
  */
 
-import { existsSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { existsSync, readFileSync, rmSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
 import { readTextIfExists, replaceFile } from '../../base/files/fsync.ts'
 import * as is from '../../base/shape.ts'
+import { isMountTarget } from '../../model/container-setting-types.ts'
 import { bundlePathOf } from '../../model/images/mounted-files.ts'
 import { parseManifest } from '../../model/manifests/manifest.ts'
+import { statOf, unlessDamaged } from '../../store/bundles/compare.ts'
 
 export type UploadClaim = is.Infer<typeof isUploadClaim>
 const isUploadClaim = is.object({
@@ -33,9 +35,32 @@ export function claimFileOf(dir: string): string {
   return join(dir, 'claim.json')
 }
 
-export function readClaim(dir: string): UploadClaim | undefined {
-  const value: unknown = JSON.parse(readTextIfExists(claimFileOf(dir)) ?? 'null')
-  return isUploadClaim(value) ? value : undefined
+/**
+ * A container that 0.8.0 started may have a `claim.json` from its bundle. Unlike a claim that fnd
+ * has written, such a file is never private.
+ */
+export function readClaim(dir: string): UploadClaim | 'damaged' | undefined {
+  const stats = statOf(claimFileOf(dir))
+  if (stats === undefined) return undefined
+  if (!stats.isFile() || (stats.mode & 0o077) !== 0) return 'damaged'
+  const value = parseJson(unlessDamaged(() => readFileSync(claimFileOf(dir), 'utf8')) ?? '')
+  if (!isUploadClaim(value)) return 'damaged'
+  const areInside = Object.entries(value.mounts).every(one => isMountOfCopy(dir, ...one))
+  return areInside ? value : 'damaged'
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
+function isMountOfCopy(dir: string, target: string, path: string): boolean {
+  if (!isMountTarget(target) || path !== bundlePathOf({ target }, Number.parseInt(path, 10)))
+    return false
+  return [dirname(path), path].every(one => !statOf(join(dir, one))?.isSymbolicLink())
 }
 
 /** Returns whether the container with this directory has a writable copy at one of the targets. */
@@ -52,7 +77,8 @@ export function addClaim(
     const isWanted = !mount.isReadOnly && targets.includes(mount.target)
     return isWanted && existsSync(join(dir, path)) ? [[mount.target, path] as const] : []
   })
-  const known = readClaim(dir)?.mounts ?? {}
+  const present = readClaim(dir)
+  const known = typeof present === 'object' ? present.mounts : {}
   if (wanted.some(([target]) => !(target in known))) {
     const all = [...source.targets, ...manifest.mounts.map(one => one.target)]
     const claim: UploadClaim = {
@@ -60,6 +86,7 @@ export function addClaim(
       targets: all,
       mounts: { ...known, ...Object.fromEntries(wanted) },
     }
+    if (present === 'damaged') rmSync(claimFileOf(dir), { recursive: true })
     replaceFile(claimFileOf(dir), JSON.stringify(claim))
   }
   return wanted.length > 0

@@ -61,7 +61,7 @@ export interface BundleTar {
 }
 
 /** For a tree that a server has accepted before, perhaps with a higher limit. */
-export const storedTreeLimits = { bytesMax: 1024 ** 4, filesMax: treeFilesMax }
+export const storedTreeLimits = { bytesMax: 1024 ** 4, filesMax: treeFilesMax, wasAccepted: true }
 
 const namePattern = /^(sha256-[0-9a-f]{64})(?:\.tar|\.json)?$/
 const temporaryPrefix = '.tmp-'

@@ -23,6 +23,8 @@ export interface BundleLimits {
    * of their container.
    */
   readonly allowedLinks?: 'system' | 'all'
+  /** The tree comes from another node or a backup, so rules of later releases do not apply. */
+  readonly wasAccepted?: boolean
 }
 
 export interface UnpackResult {

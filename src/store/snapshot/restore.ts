@@ -35,7 +35,7 @@ const restoredNames = [
   'store',
 ]
 /** Generous: these bundles passed a server's limits when they were deployed. */
-const bundleLimits = { bytesMax: 1024 ** 4, filesMax: 1_000_000 }
+const bundleLimits = { bytesMax: 1024 ** 4, filesMax: 1_000_000, wasAccepted: true }
 
 export interface RestoreOptions extends Omit<RecoverOptions, 'storeDir' | 'amend'> {
   /** Changes the rows with which the new cluster begins. */

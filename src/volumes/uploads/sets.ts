@@ -14,6 +14,8 @@ export interface UploadSet extends UploadClaim {
   readonly id: string
   readonly dir: string
   readonly changedMs: number
+  /** Its claim cannot be used, so it has no mounts. */
+  readonly isDamaged: boolean
   /** The mount points whose files a volume has taken. */
   readonly taken: readonly string[]
 }
@@ -23,11 +25,14 @@ export function listUploadSets(root: string): UploadSet[] {
   const ids = existsSync(root) ? readdirSync(root).sort() : []
   return ids.map(id => {
     const dir = join(root, id)
-    const claim = readClaim(dir) ?? { fnId: '', hash: '', mounts: {}, targets: [] }
+    const found = readClaim(dir)
+    const claim =
+      typeof found === 'object' ? found : { fnId: '', hash: '', mounts: {}, targets: [] }
     const left = Object.entries(claim.mounts).filter(([, path]) => existsSync(join(dir, path)))
     const changedMs = lstatSync(dir, { throwIfNoEntry: false })?.ctimeMs ?? 0
     const taken = Object.keys(claim.mounts).filter(target => !left.some(([one]) => one === target))
-    return { ...claim, id, dir, taken, mounts: Object.fromEntries(left), changedMs }
+    const isDamaged = found === 'damaged'
+    return { ...claim, id, dir, taken, mounts: Object.fromEntries(left), changedMs, isDamaged }
   })
 }
 

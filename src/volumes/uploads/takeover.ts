@@ -56,6 +56,8 @@ export class UploadTakeover {
   readonly #delivering = new SingleFlight(() => this.#deliverAll())
   /** Why the last delivery failed, by `app/function`. */
   #failures = new Map<string, string>()
+  /** The directories of the sets whose claim is damaged. */
+  #damaged: readonly string[] = []
   #deliveredMs = -Infinity
 
   constructor(deps: TakeoverDeps) {
@@ -69,6 +71,14 @@ export class UploadTakeover {
         message: `files that ${name} wrote on this node have not reached its volume: ${reason}`,
         subject: name,
         hint: `fnd keeps trying; until then, keep this node running and do not delete ${this.#sets.root}`,
+      })),
+    )
+    cluster.problems.add(() =>
+      this.#damaged.map(dir => ({
+        code: 'volume-files-waiting',
+        message: `the files in ${dir} cannot reach a volume, because their claim.json is damaged`,
+        subject: dir,
+        hint: 'copy what you need with fnd volumes cp, and then delete the directory',
       })),
     )
     cluster.handlers.register({
@@ -159,7 +169,9 @@ export class UploadTakeover {
   async #deliverAll(): Promise<void> {
     const { cluster } = this.#deps
     const failures = new Map<string, string>()
-    for (const set of this.#sets.list()) {
+    const sets = this.#sets.list()
+    this.#damaged = sets.filter(set => set.isDamaged).map(set => set.dir)
+    for (const set of sets.filter(one => !one.isDamaged)) {
       const route = cluster.store.routes.fnById(set.fnId)
       try {
         const isExpired = cluster.clock.nowMs() - set.changedMs > unwantedMsMax

@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
+import { replaceFile } from '../../../src/base/files/fsync.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
@@ -45,7 +46,7 @@ test('a volume takes over an upload from another node, and stays synced after a 
   await third.stop()
   const claim = { fnId: id, hash: '', mounts: { '/media': '0/media' }, targets: ['/media'] }
   await Bun.write(join(third.dataDir, 'written-uploads/a/0/media/c'), 'C')
-  await Bun.write(join(third.dataDir, 'written-uploads/a/claim.json'), JSON.stringify(claim))
+  replaceFile(join(third.dataDir, 'written-uploads/a/claim.json'), JSON.stringify(claim))
   const declined = await stack.run(`recover --data ${third.dataDir}`, { stdin: 'no\n' })
   expect(declined.stdout + declined.stderr).toContain('written-uploads has the only copy')
   await cluster.node(own - 1).stop()

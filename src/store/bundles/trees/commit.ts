@@ -12,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { fsyncDirSync } from '../../../base/files/fsync.ts'
-import { bundlePathOf } from '../../../model/images/mounted-files.ts'
+import { bundlePathOf, type FileMount } from '../../../model/images/mounted-files.ts'
 import { manifestBytesMax, parseManifest } from '../../../model/manifests/manifest.ts'
 import { checkImageTree, configBytesMax } from '../images/config.ts'
 import type { BundleLimits } from '../unpack.ts'
@@ -101,7 +101,7 @@ export function commit(
   const ownIds = layer === whole ? [manifestId] : layer.entries.flatMap(({ id }) => id ?? [])
   const damaged = [...new Set(ownIds)].filter(isAbsent)
   if (damaged.length > 0) return { ids: damaged.slice(0, missingMax), bytes: 0 }
-  checkManifest(layout, manifestId, entries)
+  checkManifest(layout, manifestId, entries, limits)
   const index = [rootIdOf(hash), ...newPages]
   if (!publish(layout, hash, layer, index)) publish(layout, hash, whole, index)
   return { ids: [], bytes: 0 }
@@ -140,7 +140,12 @@ function missingFiles(layout: Layout, entries: readonly TreeEntry[]): Map<string
   return missing
 }
 
-function checkManifest(layout: Layout, id: string, entries: readonly TreeEntry[]): void {
+function checkManifest(
+  layout: Layout,
+  id: string,
+  entries: readonly TreeEntry[],
+  { wasAccepted }: BundleLimits,
+): void {
   const manifest = parseManifest(readText(layout, id, manifestBytesMax))
   // This covers the pages of the base too, which may be a tree of another kind.
   const link =
@@ -156,6 +161,9 @@ function checkManifest(layout: Layout, id: string, entries: readonly TreeEntry[]
     const paths = new Set(entries.flatMap(({ path, target }) => (target === undefined ? path : [])))
     const absent = manifest.mounts.map(bundlePathOf).find(path => !paths.has(path))
     if (absent !== undefined) throw invalid(`${quoted(absent)} must be a file or a directory`)
+    const isExpected = belongsToMounts(manifest.mounts)
+    const extra = wasAccepted ? undefined : entries.find(entry => !isExpected(entry))
+    if (extra !== undefined) throw invalid(`${quoted(extra.path)} belongs to none of its mounts`)
     return
   }
   const { kind, cwd } = manifest
@@ -163,6 +171,14 @@ function checkManifest(layout: Layout, id: string, entries: readonly TreeEntry[]
   if (cwd && !entries.some(entry => entry.path === cwd && isDirectory(entry))) {
     throw invalid(`its cwd ${cwd} is not a directory`)
   }
+}
+
+/** fnd keeps its own files beside a container's copy, so a bundle may supply only the mounts. */
+function belongsToMounts(mounts: readonly FileMount[]): (entry: TreeEntry) => boolean {
+  const tops = new Set(mounts.map(bundlePathOf))
+  const parents = new Set(tops.values().map(parentOf))
+  return ({ path }) =>
+    path === manifestName || parents.has(path) || tops.has(path.split('/', 2).join('/'))
 }
 
 /** The tree without a base that shares the most pages, if any shares one. */
@@ -243,7 +259,12 @@ export function copyOut(
   skipped: readonly string[] = [],
 ): void {
   const isCopied = ({ path }: TreeEntry) => !skipped.some(one => `${path}/`.startsWith(`${one}/`))
-  createEntries(layout, entriesOf(layout, hash).filter(isCopied), target, copy)
+  const all = entriesOf(layout, hash)
+  const manifestId = all.find(({ path }) => path === manifestName)?.id ?? ''
+  const manifest = parseManifest(readText(layout, manifestId, manifestBytesMax))
+  // Releases up to 0.8.0 stored mounted files with any other entries.
+  const entries = manifest.kind === 'files' ? all.filter(belongsToMounts(manifest.mounts)) : all
+  createEntries(layout, entries.filter(isCopied), target, copy)
 }
 
 export function entriesOf(layout: Layout, hash: string): TreeEntry[] {
