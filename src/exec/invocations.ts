@@ -138,6 +138,10 @@ export class Invocations {
     if (users.toArray().length === 1) this.#forget(id)
   }
 
+  stopAllVersionsOf(fnId: string): void {
+    for (const [id, { route }] of this.#targets) if (route.fn.id === fnId) this.#forget(id)
+  }
+
   /** Checks the annotation first: few functions have it, and building many specs is slow. */
   #isKeptWarm(route: FnRoute): boolean {
     const minInstances = route.fn.annotations['fnd.io/min-instances']

@@ -22,6 +22,8 @@ export interface KeptDeps {
   readonly specOf: (route: FnRoute) => FnSpec | undefined
   /** All nodes, in the function's order of preference. */
   readonly nodesOf: (route: FnRoute) => readonly NodeCandidate[]
+  /** Stops the instances of all its versions on this node, each when its calls have ended. */
+  readonly stopInstances: (route: FnRoute) => void
   readonly nowMs: () => number
 }
 
@@ -50,6 +52,12 @@ export function isKeptWarm({ annotations }: FnRoute['fn']): boolean {
 export function hasServiceState(route: FnRoute, specs: Specs): boolean {
   if (isStopped(route.fn) || specs.isService(route)) return true
   return (isKeptWarm(route.fn) || hasVolume(route)) && !specs.isStatic(route)
+}
+
+/** A volume or a private port moves by its own rules, and a minimum holds on every node. */
+function isOnlyAlwaysOn(route: FnRoute): boolean {
+  const { instancesMin = 0 } = fnSettings(route.fn.annotations)
+  return instancesMin === 0 && !hasVolume(route) && !hasPrivatePorts(route.fn)
 }
 
 export class KeptInstances {
@@ -102,6 +110,10 @@ export class KeptInstances {
     kept.isKeeper = keeper?.isLocal === true && (!isMissing || kept.wasMissing || wasKeeper)
     kept.wasMissing = isMissing
     if (kept.isKeeper || wasKeeper) this.#keep(kept.route, kept.isKeeper)
+    // On a drained node they would run beside their successor until their idle timeout.
+    const isDrained = nodes.some(one => one.isLocal && one.exclusion === 'draining')
+    if (isDrained && !isMissing && !kept.isKeeper && isOnlyAlwaysOn(kept.route))
+      this.#deps.stopInstances(kept.route)
   }
 
   #keep(route: FnRoute, keepsOne: boolean): void {
