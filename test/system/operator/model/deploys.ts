@@ -22,8 +22,11 @@ export function deploy(model: Model, action: Deploy): Outcome[] {
   const before = structuredClone(model.app)
   const { isDone, hasJob } = runStages(model, action)
   const isUndone = !isDone && action.flag === '--rollback-on-failure'
-  if (isUndone && !Bun.deepEquals(before, model.app)) undoOwnChanges(model, before)
-  else addRecord(model, before, !isDone)
+  if (isUndone) {
+    revert(model.app, { before, after: structuredClone(model.app) })
+    model.serial += 1
+  }
+  addRecord(model, isUndone ? structuredClone(model.app) : before, !isDone)
   return [
     {
       model,
@@ -111,17 +114,20 @@ function addRecord(model: Model, before: App, hasFailed: boolean): void {
   model.hasAttempt = hasFailed && versionsIn(record.before) === versionsIn(record.after)
 }
 
-/** The changes of an earlier failed deploy stay, and the next rollback undoes them. */
-function undoOwnChanges(model: Model, before: App): void {
-  const { app, records } = model
-  revert(app, { before, after: structuredClone(app) })
-  model.serial += 2
-  model.hasAttempt = true
-  model.records = records.filter(isEffective)
-  if (model.records.at(-1)?.hasFailed !== true) addRecord(model, structuredClone(app), true)
+/**
+ * After a failure that has changed nothing, a rollback changes nothing. But a deploy is also undone
+ * together with the failed ones before it, so the manual allows both if there is such a one.
+ */
+export function rollBack(model: Model, target: 'app' | 'web'): Outcome[] {
+  const undo = target === 'app' ? rollBackApp : rollBackWeb
+  const [earlier, last] = [model.records.at(-2), model.records.at(-1)]
+  if (last === undefined || isEffective(last) || !earlier?.hasFailed) return undo(model)
+  const together = { ...structuredClone(model), hasAttempt: false }
+  if (target === 'app') together.records.pop()
+  return [...undo(model), ...undo(together)]
 }
 
-export function rollBackApp(model: Model): Outcome[] {
+function rollBackApp(model: Model): Outcome[] {
   const record = model.records.at(-1)
   const isFirst = record === undefined || record.before.services.web === undefined
   if (isFirst) return [{ model, codes: [1], kept: Object.keys(model.app.services) }]
@@ -167,7 +173,7 @@ function withoutHistory(service: Service): Service {
   return { versions: [version], current: 0, secret: service.secret, isStopped: service.isStopped }
 }
 
-export function rollBackWeb(model: Model): Outcome[] {
+function rollBackWeb(model: Model): Outcome[] {
   const { app } = model
   const web = serviceOf(app, 'web')
   if (model.hasAttempt) {

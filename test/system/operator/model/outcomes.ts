@@ -1,7 +1,7 @@
 /** The results that the manual allows for each action. */
 import type { Action, SingleAction } from '../actions.ts'
 import type { Target } from '../steps.ts'
-import { deploy, promote, rollBackApp, rollBackWeb, store } from './deploys.ts'
+import { deploy, promote, rollBack, store } from './deploys.ts'
 import {
   hasFailedRollout,
   type Model,
@@ -53,7 +53,7 @@ function apply(model: Model, action: SingleAction): Outcome[] {
     case 'deploy':
       return deploy(model, action)
     case 'rollback':
-      return action.target === 'app' ? rollBackApp(model) : rollBackWeb(model)
+      return rollBack(model, action.target)
     case 'promote':
       return promote(model)
     case 'config':
