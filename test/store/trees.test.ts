@@ -224,3 +224,11 @@ test.each<TreeFiles>([
   await bundles.putTree(tree.hash, framesOf(tree, [...tree.objects.keys()]), storedTreeLimits)
   expect(await copyOf(bundles, tree.hash)).toEqual({ '0/a/b': 'b' })
 })
+
+test('a tree is stored whole if a link of its base becomes a directory', async () => {
+  await using bundles = new Bundles(newPath())
+  await sendTree(bundles, treeOf({ ...packages, a: '-> lib' }))
+  const next = treeOf({ ...packages, 'a/b': '' })
+  await sendTree(bundles, next)
+  expect(bundles.trees.layout.baseOf(next.hash)).toBeUndefined()
+})

@@ -206,7 +206,9 @@ function layerOver(
   if (!replacedIds.every(id => keepIfIntact(layout, id))) return undefined
   const replaced = readPages(layout, replacedIds)
   const old = new Map([...replaced.values()].flat().map(entry => [entry.path, entry]))
-  // A path that is looked up in the base must not lead through such a link to the host's files.
+  // A path that is looked up in the base must not lead through a link to the host's files.
+  if (entries.some(one => isDirectory(one) && old.get(one.path)?.target !== undefined))
+    return undefined
   if (old.values().some(leavesTree)) return undefined
   const changed = new Set([manifestName])
   for (const [pageId, page] of pages) {
