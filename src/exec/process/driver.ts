@@ -11,7 +11,7 @@ import type { PacedTimer } from '../../base/time/paced-timer.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import type { FilesManifest } from '../../model/images/mounted-files.ts'
 import type { ImageManifest } from '../../model/images/stored-image.ts'
-import type { Manifest } from '../../model/manifests/manifest.ts'
+import { containerBundleError, type Manifest } from '../../model/manifests/manifest.ts'
 import { nodeSupportIn } from '../../model/manifests/on-node.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
 import type { SiteManifest } from '../../model/manifests/site.ts'
@@ -172,11 +172,7 @@ export class ProcessDriver implements Driver {
     if (manifest.kind === 'static') {
       throw new FndError('init-failed', { detail: 'a static site has no instances' })
     }
-    if (manifest.kind === 'image' || manifest.kind === 'files') {
-      throw new FndError('init-failed', {
-        detail: 'the bundle is for a container; name it in fnd.io/layers or fnd.io/files',
-      })
-    }
+    if (manifest.kind === 'image' || manifest.kind === 'files') throw containerBundleError()
     if (manifest.kind === 'service') {
       const service = { ...files, manifest }
       return this.#withServices(all => all.startWeb(spec, service, instanceId, signal))

@@ -261,6 +261,12 @@ function startFrom(value: unknown): Manifest['start'] {
   return { entry: path, args }
 }
 
+/** For a bundle of the kind `image` or `files` that is named as a function's image. */
+export function containerBundleError(): FndError {
+  const detail = 'the bundle is for a container; name it in fnd.io/layers or fnd.io/files'
+  return new FndError('init-failed', { detail })
+}
+
 function invalid(what: string, cause?: unknown): FndError {
   return new FndError('bundle-invalid', { detail: `fnd.json ${what}`, cause })
 }

@@ -5,6 +5,7 @@ import type { Reservation } from '../../exec/memory/node-memory.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import { bundleHashOf } from '../../exec/specs/specs.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
+import { containerBundleError } from '../../model/manifests/manifest.ts'
 import { quotaMbOf } from '../../model/memory-quota.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 
@@ -17,6 +18,7 @@ export async function requireCommandCode(cluster: ClusterParts, route: FnRoute):
   if (hash === undefined) throw new FndError('exec-image')
   const { manifest } = await cluster.replicator.ensure(hash)
   if (manifest.kind === 'static') throw new FndError('exec-static')
+  if (manifest.kind === 'image' || manifest.kind === 'files') throw containerBundleError()
 }
 
 /** A refusal that waiting for the node's memory can cure. */
