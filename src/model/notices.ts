@@ -36,6 +36,7 @@ export const noticeCodes = [
   'snapshot-failed',
   'snapshots-pending',
   'snapshots-taken',
+  'subfolders-pending',
   'volume-added',
   'volume-not-mounted',
   'volume-path-is-file',

@@ -187,6 +187,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     rollouts: deps.rollouts,
     groups: deps.groups,
     drainMembers: (node: number) => exec.volumes.drainMembers(node),
+    addSubfolders: (fnId: string) => exec.volumes.addSubfolders(fnId),
     wantedFiles: new WantedFilesControl(cluster, exec.volumes),
     runReleases: async (...[plan, writer]: Parameters<RunReleases>) => {
       const fns = await deps.groups.orderReleases(plan.app.id, plan.fns)

@@ -16,6 +16,7 @@ import type { FnRoute } from '../store/state/state.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import type { UnwrittenSnapshot } from './copying/reading.ts'
 import type { Evacuation } from './evacuation.ts'
+import type { LiveSubfolders } from './live-subfolders.ts'
 import { VolumeMembers } from './members.ts'
 import type { NodeVolumes, NodeVolumesDeps } from './node-volumes.ts'
 import type { OperatorCommands } from './operator-commands.ts'
@@ -26,6 +27,7 @@ interface Loaded {
   readonly operations: OperatorCommands
   readonly evacuation: Evacuation
   readonly refresher: FileRefresher
+  readonly subfolders: LiveSubfolders
 }
 
 export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
@@ -162,6 +164,14 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     return fnIds.length === 0 ? [] : (await this.#load()).refresher.refresh(fnIds)
   }
 
+  /** Creates the missing subfolders of a running service's mounts. Rejects with `FndError`. */
+  async addSubfolders(fnId: string): Promise<void> {
+    const route = this.#cluster.store.routes.fnById(fnId)
+    // The starts of a rollout create them.
+    if (route === undefined || route.rollout !== undefined) return
+    await (await this.#load()).subfolders.add(volumeNameOf(route), route.fn.name)
+  }
+
   /** For a backup: takes volumes of one app together. The result has an entry for each id. */
   async snapshotTogether(ids: readonly string[]): Promise<Map<string, StoredSnapshot | FndError>> {
     const { service, operations } = await this.#load()
@@ -201,10 +211,13 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
       const { OperatorCommands } = await import('./operator-commands.ts')
       const { Evacuation } = await import('./evacuation.ts')
       const { FileRefresher } = await import('./sync/refresher.ts')
+      const { LiveSubfolders } = await import('./live-subfolders.ts')
       const service = new NodeVolumes(deps, this.#members)
       const evacuation = new Evacuation(this.#cluster, service.view, service.placement)
       const refresher = new FileRefresher(service)
-      this.#loaded = { service, evacuation, refresher, operations: new OperatorCommands(service) }
+      const subfolders = new LiveSubfolders(service)
+      const operations = new OperatorCommands(service)
+      this.#loaded = { service, evacuation, refresher, subfolders, operations }
       return this.#loaded
     })
     return this.#loading

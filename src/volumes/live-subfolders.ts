@@ -19,24 +19,33 @@ export class LiveSubfolders {
 
   constructor(service: NodeVolumes) {
     this.#service = service
-    const calls = addMethod.serve(({ name, user }) => this.add(name, user))
+    const calls = addMethod.serve(({ name, user }) => this.#addHere(name, user))
     service.deps.cluster.handlers.register({ calls })
   }
 
-  /** `name` is the volume, and `user` a service that mounts it. Rejects with `FndError`. */
+  /**
+   * `name` is the volume, and `user` a service that mounts it. Skips a volume whose home is away,
+   * because its services must start again. Rejects with `FndError`.
+   */
   async add(name: string, user: string): Promise<void> {
-    const { deps, dirs, users } = this.#service
-    const { home: node } = await this.#service.settled(name)
-    if (node !== deps.cluster.nodeId) {
-      await addMethod.call(deps.cluster.peers, node, { name, user })
-      return
-    }
-    const { first, gate } = await this.#service.homeOf(name)
+    const { view, deps } = this.#service
+    const home = view.get(name)?.home
+    if (home === deps.cluster.nodeId) await this.#addHere(name, user)
+    else if (home !== undefined && view.isConnected(home))
+      await addMethod.call(deps.cluster.peers, home, { name, user })
+  }
+
+  async #addHere(name: string, user: string): Promise<void> {
+    const { deps, dirs, users, reconciler } = this.#service
+    await deps.cluster.readBarrier.linearize()
+    const home = reconciler.homes.get(name)
+    if (!home?.mayWrite) return
+    const { first, gate } = home
     const route = users.members.of(name).find(({ fn }) => fn.name === user)
     if (route === undefined) return
     await gate.withoutStarts(async () => {
       // A service that does not run gets its subfolders when it starts.
-      if (!gate.isUsedBy(user)) return
+      if (!home.mayWrite || !gate.isUsedBy(user)) return
       const spec = deps.exec.specs.of(route)
       const mounts = await findActiveMounts(deps, spec)
       await addSubfolders(deps, { spec, dir: dirs.dirOf(first), gate }, mounts).catch(cause =>

@@ -40,7 +40,6 @@ import { replaceDirectory } from './disk/system.ts'
 import { checkMayUseSnapshot, checkStaysApart, planReplacement } from './groups/checks.ts'
 import type { Home } from './home.ts'
 import { isIdMarker } from './id-ranges.ts'
-import { LiveSubfolders } from './live-subfolders.ts'
 import { Merging } from './merging.ts'
 import { hasDirectory, narrowTo, widenTo } from './nesting.ts'
 import type { NodeVolumes } from './node-volumes.ts'
@@ -77,7 +76,6 @@ export interface CopyOutOptions {
 
 export class OperatorCommands {
   readonly merging: Merging
-  readonly subfolders: LiveSubfolders
   readonly #service: NodeVolumes
   readonly #cluster: ClusterParts
   readonly #reports: VolumeReports
@@ -86,7 +84,6 @@ export class OperatorCommands {
     this.#service = service
     this.#cluster = service.deps.cluster
     this.merging = new Merging(service, this)
-    this.subfolders = new LiveSubfolders(service)
     this.#reports = new VolumeReports(service)
     this.#cluster.handlers.register({
       calls: {

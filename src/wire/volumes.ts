@@ -170,13 +170,6 @@ export const volumeRoutes = group({ tag: 'Functions', isReplicated: true })({
     response: noBody('Restored'),
     errors: [400, 404, 409],
   },
-  'POST /fnd/v1/volumes/:app/:fn/subfolders': {
-    summary: "Create the missing subfolders of a running service's mounts",
-    description: 'They are those of `fnd.io/volume-subfolders`, which each start creates too.',
-    params,
-    response: noBody('Created'),
-    errors: [404],
-  },
   'POST /fnd/v1/volumes/:app/:fn/acknowledge': {
     summary: 'Acknowledge the failovers of a volume',
     description: 'Ends the warning that they left writes behind. It deletes nothing.',

@@ -287,6 +287,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     recordFailedTrial: () => undefined,
     recentTrials: new RecentTrials<RecentTrial>(),
     snapshotBeforeJobs: async () => undefined,
+    addSubfolders: async () => undefined,
     wantedFiles: new WantedFilesControl(
       { ...common, store, readBarrier: lone.readBarrier },
       { refreshFiles: async () => [] },

@@ -193,7 +193,6 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'DELETE /fnd/v1/volumes/:app/:fn/snapshots/:number': deploy(appName, 'volume.delete-snapshot'),
   'POST /fnd/v1/volumes/:app/:fn/restore': deploy(appName, 'volume.restore'),
   'POST /fnd/v1/volumes/:app/:fn/acknowledge': admin('volume.acknowledge'),
-  'POST /fnd/v1/volumes/:app/:fn/subfolders': deploy(appName, 'volume.add-subfolders'),
   'POST /fnd/v1/volumes/:app/:fn/merge': deploy(appName, 'volume.merge'),
   'POST /fnd/v1/volumes/:app/:fn/replace': admin('volume.replace-member'),
   'POST /fnd/v1/volumes/:app/:fn/move': admin('volume.move'),

@@ -120,11 +120,6 @@ function copyRoutes(volumes: Volumes, deps: Deps): RouteHandlers {
         })
         return noContent()
       }),
-    'POST /fnd/v1/volumes/:app/:fn/subfolders': ({ request, params }) =>
-      audited({ request, params }, '', async (operations, name) => {
-        await operations.subfolders.add(name, String(params.fn))
-        return noContent()
-      }),
     'GET /fnd/v1/volumes/:app/:fn/files': ({ request, params, query: { path = '', ...query } }) =>
       audited({ request, params }, path, async (operations, name) => {
         const tar = await operations.copyOut(

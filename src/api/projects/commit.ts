@@ -20,10 +20,16 @@ import { findDownMembers, otherMembersOf } from './members.ts'
 import { type NewIds, Plan } from './plan.ts'
 import { checkRealStarts, type RealStartDeps } from './real-starts.ts'
 import type { SecretsDeps } from './secrets.ts'
+import { addNewSubfolders, type SubfolderDeps } from './subfolders.ts'
 import type { TriedProject } from './trial-starts.ts'
 import { portNotice, visitorNotice } from './visitors.ts'
 
-export type CommitDeps = VersionDeps & RedisDeps & RealStartDeps & SecretsDeps & LockDeps
+export type CommitDeps = VersionDeps &
+  RedisDeps &
+  RealStartDeps &
+  SecretsDeps &
+  LockDeps &
+  SubfolderDeps
 
 type Deps = WithAdminRequest<CommitDeps>
 
@@ -59,6 +65,7 @@ export async function commitProject(
   await recordSources(deps, input)
   await recordCompletion(deps, input)
   await deps.wantedFiles.afterDeploy(deps.adminRequest, plan.fns)
+  await addNewSubfolders(deps, plan.fns)
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
   if (plan.changedFns.length === 0) await deps.adminRequest.reviewUnchanged(plan.app.id)
   // The versions are read now, because a later change may replace them while the services start.

@@ -22,10 +22,9 @@ import { unreadOverridesOf } from './find.ts'
 import { confirmMissingFiles, warnOfMissingFiles } from './forgotten/check.ts'
 import { type Selection, selectionOf } from './forgotten/selection.ts'
 import { hasFormerPolicy, withFormerRestarts } from './former-restarts.ts'
-import { type Deployment, fetchDeployment, refuseLostSecrets } from './history.ts'
-import { addSubfolders } from './live-subfolders.ts'
+import { type Deployment, fetchDeployment, fetchFileTargets, refuseLostSecrets } from './history.ts'
 import { withDeployedKeys } from './mounts/deployed-keys.ts'
-import { withDeployedModes } from './mounts/deployed-modes.ts'
+import { mayHaveFormerModes, withDeployedModes } from './mounts/deployed-modes.ts'
 import { withoutNewerSettings } from './older-server.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
@@ -84,7 +83,6 @@ export async function deployCompose(
     throw error
   })
   const { project } = plan
-  if (!options.isDry) await addSubfolders(session, project, plan.stored)
   await warnOfCertificates(session, result.functions, reword)
   const exposure = options.isDry ? undefined : await fetchExposure(client, project.name)
   for (const line of adviseOnClosedPorts(stack, project, exposure)) terminal.note(printable(line))
@@ -131,7 +129,8 @@ async function guardProject(
 async function translate(session: Session, stack: Stack, deployed: Deployment): Promise<Project> {
   const supported = withoutNewerSettings(stack, projectOf(stack, deployed), deployed.commandVersion)
   const withContainers = withDeployedContainers(stack, supported, deployed)
-  const withModes = withDeployedModes(stack, withContainers, deployed)
+  const targets = await fetchFileTargets(session.client, deployed.fns.filter(mayHaveFormerModes))
+  const withModes = withDeployedModes(stack, withContainers, deployed, targets)
   const withKeys = withDeployedKeys(stack, withModes, deployed.fns)
   const project = await keepFormerRestarts(session, stack, withKeys, deployed)
   refuseLostSecrets(stack, project, deployed)
@@ -193,8 +192,6 @@ interface ComposeProject {
 interface ComposePlan extends Pick<Target, 'report'> {
   readonly project: Project
   readonly target: Target
-  /** The app's services before the deploy. */
-  readonly stored: Deployment['fns']
   /** The stored services that the files lack, and that stay. */
   readonly kept: readonly ProjectChange[]
 }
@@ -228,7 +225,7 @@ async function planOf(
     explain: error => withRenameHint(error, orphans),
     report: async () => undefined,
   }
-  return { project, target, stored, kept, ...(own.report && { report: own.report }) }
+  return { project, target, kept, ...(own.report && { report: own.report }) }
 }
 
 const foreignFlags = anyOf(`

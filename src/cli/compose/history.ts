@@ -1,7 +1,9 @@
 /** What earlier deploys have left on the server, so that no mount changes its meaning silently. */
 
+import { CliError } from '../../base/cli-error.ts'
 import { namedMounts } from '../../model/container-setting-types.ts'
 import { functionSettings } from '../../model/function-settings.ts'
+import { filesSetting } from '../../model/images/mounted-files.ts'
 import type { VolumeLayout } from '../../model/named-volumes/layout.ts'
 import { annotationKeyOf } from '../../model/setting.ts'
 import { deployedSecretsKey } from '../../model/settings.ts'
@@ -54,6 +56,31 @@ export async function fetchDeployment(
     volumes: new Set([...fns.flatMap(mountsOf).map(one => one.name), ...storedIn.keys()]),
     uploads: new Set(fns.flatMap(fn => String(fn.annotations?.[uploadsKey] ?? '').split(','))),
   }
+}
+
+/** Where these services have mounted files. Omits those whose bundle the server cannot show. */
+export async function fetchFileTargets(
+  client: FndClient,
+  fns: readonly WireFn[],
+): Promise<Map<string, string[]>> {
+  const targets = new Map<string, string[]>()
+  for (const { name, annotations } of fns) {
+    const hash = annotations?.[filesSetting]
+    try {
+      const bundle =
+        typeof hash === 'string'
+          ? await client.request('GET /fnd/v1/bundles/:hash', { hash })
+          : undefined
+      const mounts = bundle?.manifest.kind === 'files' ? bundle.manifest.mounts : []
+      targets.set(
+        name,
+        mounts.map(({ target }) => target),
+      )
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error
+    }
+  }
+  return targets
 }
 
 /** A checkout without `.env` would replace passwords with their defaults, and so lose them. */

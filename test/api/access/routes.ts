@@ -140,7 +140,6 @@ export const samples: readonly Sample[] = [
   ['DELETE /fnd/v1/volumes/{app}/f/snapshots/1', 'deploy app'],
   ['POST /fnd/v1/volumes/{app}/f/restore', 'deploy app', { snapshot: 1 }],
   ['POST /fnd/v1/volumes/{app}/f/acknowledge', 'admin all'],
-  ['POST /fnd/v1/volumes/{app}/f/subfolders', 'deploy app'],
   ['POST /fnd/v1/volumes/{app}/f/merge', 'deploy app', { into: 'g' }],
   ['POST /fnd/v1/volumes/{app}/f/replace', 'admin all'],
   ['POST /fnd/v1/volumes/{app}/f/move', 'admin all', { node: 1 }],

@@ -1,4 +1,7 @@
 import { expect, test } from 'bun:test'
+import { withDeployedKeys } from '../../../src/cli/compose/mounts/deployed-keys.ts'
+import { withDeployedModes } from '../../../src/cli/compose/mounts/deployed-modes.ts'
+import type { WireFn } from '../../../src/wire/objects.ts'
 import { read, withWeb } from './read.ts'
 
 const filesOf = (paths: string) => Object.fromEntries(paths.split(' ').map(path => [path, '']))
@@ -41,4 +44,41 @@ test('a mode that is not octal is pointed out', () => {
   expect(withSecret('mode: 400').notes).toContain('is the decimal number 400, which means 0620')
   expect(withSecret('mode: 600').notes).toContain('is ignored, because 01130 is above 0777')
   expect(withSecret('mode: rw').refusals.join()).toContain('must be an octal mode')
+})
+
+function storedWeb(annotations: Record<string, unknown>): WireFn {
+  const fn: Partial<WireFn> = {
+    name: 'web',
+    annotations: { 'fnd.io/volumes': '/data', ...annotations },
+  }
+  return fn as WireFn
+}
+
+test.each([
+  ['nothing new', 'word', 'conf', undefined],
+  ['a new secret', 'other', 'conf', '400'],
+  ['a new config', 'word', 'other', '400'],
+])('the stated modes of a service that 0.8.0 deployed, with %s', (_name, secret, config, mode) => {
+  const keys = 'secrets: [{source: word, mode: 0400}], configs: [{source: conf, mode: 0400}]'
+  const top = 'secrets: {word: {file: word}}\nconfigs: {conf: {file: word}}'
+  const { stack, project } = withWeb(keys, { word: 'a' }, top)
+  const secretFiles = { [`/run/secrets/${secret}`]: `file.secrets.${secret}` }
+  const deployed = { fns: [storedWeb({ 'fnd.io/secret-files': secretFiles })] }
+  const targets = new Map([['web', [`/${config}`]]])
+  const modes = withDeployedModes(stack, project, deployed, targets).fns[0]?.fields.file_modes
+  expect([modes?.['/run/secrets/word']?.mode, modes?.['/conf']?.mode]).toEqual([mode, mode])
+  expect([...stack.reading.notes].join().includes('keeps the modes')).toBe(mode === undefined)
+})
+
+test.each([
+  ['mode: 0440', {}, true],
+  ['mode: 0440', { mode: '444', exact: true }, true],
+  ['mode: 0440', { mode: '440', exact: true }, false],
+  ['mode: 0440, uid: "33"', {}, false],
+  ['mode: 0444', {}, false],
+])('whether a secret with %s, formerly %j, needs advice on uid', (keys, former, isAdvised) => {
+  const { stack, project } = withSecret(keys)
+  const stored = storedWeb({ 'fnd.io/file-modes': { '/run/secrets/word': former } })
+  withDeployedKeys(stack, project, [stored])
+  expect([...stack.reading.notes].join().includes('set the uid of its entry')).toBe(isAdvised)
 })

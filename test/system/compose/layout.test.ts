@@ -110,6 +110,40 @@ test('a job and a stopped service get the subfolders that a later deploy adds', 
   await stack.ok('stop later')
 })
 
+test('a running service has its new subfolders before a job that depends on it', async () => {
+  using stack = new MountingStack(fnd, 'before', { 'dumps/.gitkeep': '' })
+  const db = shellService(['./dumps:/dumps'])
+  await stack.deploy({ db })
+  await stack.sh('db', 'touch /tmp/run')
+  stack.write({ 'dumps/daily/.gitkeep': '' })
+  const job = shellService([], {
+    command: 'false',
+    depends_on: ['db'],
+    'x-fnd': { run_once: true },
+  })
+  await stack.deploy({ db, job }, { code: 1 })
+  expect(await stack.sh('db', 'echo $(ls /tmp) $(ls /dumps)')).toBe('run daily')
+  await stack.ok('stop before')
+})
+
+test('a bundle of mounted files runs no command', async () => {
+  using stack = new MountingStack(fnd, 'misnamed', { 'conf/a': '' })
+  await stack.deploy({ web: shellService(['./conf:/conf:ro']) })
+  const headers = { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/json' }
+  const get = async (path: string) => (await fetch(`${fnd.url}/v2/${path}`, { headers })).text()
+  const [app] = JSON.parse(await get('apps?name=misnamed')).items
+  const stored = await get(`fns?app_id=${app.id}`)
+  const [, hash] = /"fnd.io\/files":"([^"]+)"/.exec(stored) ?? []
+  const create = async (path: string, body: object) => {
+    const init = { method: 'POST', headers, body: JSON.stringify(body) }
+    return Object(await (await fetch(`${fnd.url}/v2/${path}`, init)).json()).id
+  }
+  const appId = await create('apps', { name: 'plain' })
+  await create('fns', { app_id: appId, name: 'code', image: `bundle:${hash}` })
+  expect(await stack.fails('exec plain/code -- true')).toContain('the bundle is for a container')
+  await stack.ok('stop misnamed')
+})
+
 test('a fresh clone deletes no upload, and a local database brings no folder', async () => {
   using stack = new MountingStack(fnd, 'clone', { 'uploads/avatars/a': 'A', 'db/.gitkeep': '' })
   const services = { web: shellService(['./uploads:/uploads', './db:/db']) }

@@ -21,9 +21,12 @@ test('a deploy after the upgrade adds subfolders, and restarts no database', asy
     'conf/a': '',
     word: 'a',
   })
-  const top = { secrets: { word: { file: 'word' } } }
+  const top = { secrets: { word: { file: 'word' } }, configs: { word: { file: 'word' } } }
   const dbWith = (mode: string) =>
-    shellService(['./dumps:/dumps', './conf:/conf:ro'], { secrets: [{ source: 'word', mode }] })
+    shellService(['./dumps:/dumps', './conf:/conf:ro'], {
+      secrets: [{ source: 'word', mode }],
+      configs: [{ source: 'word', mode }],
+    })
   const db = dbWith('0400')
   await stack.deploy({ db }, { top, client: released })
   expect(await stack.sh('db', 'touch /tmp/run; ls /dumps')).toBe('')

@@ -2,6 +2,7 @@
 
 import { relativePath } from '../../../bundler/platform.ts'
 import { namedMounts } from '../../../model/container-setting-types.ts'
+import type { FileModes } from '../../../model/images/file-modes.ts'
 import { annotationKeyOf, type Setting } from '../../../model/setting.ts'
 import { service as rows } from '../../../model/setting-sections/service.ts'
 import { isWithin } from '../../../model/volume-settings.ts'
@@ -26,6 +27,7 @@ export function withDeployedKeys(stack: Stack, project: Project, all: readonly W
     const { name, fields } = fn
     const stored = all.find(one => one.name === name)
     const modes = Object.entries(fields.file_modes ?? {})
+    noteStatedPrivacy(stack, fn, stored)
     const added = modes.filter(
       ([path, mode]) => isPrivate(mode) && !mode.exact && !(path in mapOf(stored, rows.fileModes)),
     )
@@ -63,6 +65,24 @@ export function withDeployedKeys(stack: Stack, project: Project, all: readonly W
     }
   })
   return { ...project, fns }
+}
+
+/** Compose and 0.8.0 ignore the mode of a secret from a file, so it may never have applied. */
+function noteStatedPrivacy(
+  stack: Stack,
+  { name, fields }: ProjectFn,
+  stored: WireFn | undefined,
+): void {
+  const present = mapOf(stored, rows.fileModes) as FileModes
+  const chosen = stack.services.get(name)?.get('x-fnd', 'file_modes')?.entries()
+  for (const [path, mode] of Object.entries(fields.file_modes ?? {})) {
+    if (!mode.exact || mode.owner || !isPrivate(mode) || isPrivate(present[path] ?? {})) continue
+    const key = chosen?.has(path) ? 'its owner in x-fnd.file_modes' : 'the uid of its entry'
+    stack.reading.notes.add(
+      `${name}: with the mode ${mode.mode}, other users cannot read ${path}; if the service ` +
+        `starts as root and reads it as another user, set ${key} to that user`,
+    )
+  }
 }
 
 function sharesVolume(fn: ProjectFn, { fns }: Project): boolean {

@@ -4,7 +4,6 @@
  */
 
 import type { FileModes } from '../../../model/images/file-modes.ts'
-import { filesSetting } from '../../../model/images/mounted-files.ts'
 import { annotationKeyOf } from '../../../model/setting.ts'
 import { service as rows } from '../../../model/setting-sections/service.ts'
 import type { WireFn } from '../../../wire/objects.ts'
@@ -21,8 +20,21 @@ import { hashOf } from './volume-names.ts'
  */
 const unappliedKey = 'fnd-deploy/unapplied-modes'
 
-/** A service with a volume keeps its former modes until the file states other ones. */
-export function withDeployedModes(stack: Stack, project: Project, deployed: Deployment): Project {
+/** Whether a stored service may still have the modes that 0.8.0 gave to its files. */
+export function mayHaveFormerModes(stored: WireFn): boolean {
+  return hasVolume(stored) && stored.annotations?.[unappliedKey] !== 'none'
+}
+
+/**
+ * A service with a volume keeps its former modes until the file states other ones, or restarts it
+ * with other secrets or configs.
+ */
+export function withDeployedModes(
+  stack: Stack,
+  project: Project,
+  deployed: Pick<Deployment, 'fns' | 'fileModes'>,
+  fileTargets: ReadonlyMap<string, readonly string[]>,
+): Project {
   const fns = project.fns.map((fn): ProjectFn => {
     const { file_modes: modes = {}, ...fields } = fn.fields
     if (fields.files === undefined && fields.secret_files === undefined) return fn
@@ -32,10 +44,12 @@ export function withDeployedModes(stack: Stack, project: Project, deployed: Depl
     const stated = Object.entries(modes).filter(([path, one]) => one.exact && !chosen?.has(path))
     const hash = hashOf(JSON.stringify(stated.map(([path, one]) => [path, one.mode, one.owner])))
     const unapplied = stored?.annotations?.[unappliedKey]
-    const isHeld = unapplied === undefined || unapplied === hash
-    const held = stated.filter(
-      ([path]) => isHeld && stored && hasIgnoredMode(stored, path, present),
-    )
+    const isHeld =
+      (unapplied === undefined || unapplied === hash) &&
+      stored !== undefined &&
+      hasVolume(stored) &&
+      hasFilesOf(fn, stored, fileTargets.get(fn.name))
+    const held = stated.filter(([path]) => isHeld && !present[path]?.exact)
     const annotations = { ...fields.annotations, [unappliedKey]: held.length > 0 ? hash : 'none' }
     const kept = Object.entries(modes).flatMap(([path, mode]) => {
       const wanted = held.some(([one]) => one === path) ? present[path] : mode
@@ -48,11 +62,17 @@ export function withDeployedModes(stack: Stack, project: Project, deployed: Depl
   return { ...project, fns }
 }
 
-function hasIgnoredMode(stored: WireFn, path: string, present: FileModes): boolean {
-  const { annotations = {} } = stored
-  const secretFiles = Object(annotations[annotationKeyOf(rows.secretFiles)])
-  const mayHaveFile = path in secretFiles || filesSetting in annotations
-  return hasVolume(stored) && mayHaveFile && !present[path]?.exact
+/** Unknown `targets` count as unchanged, so that a database keeps running. */
+function hasFilesOf(
+  { fields }: ProjectFn,
+  stored: WireFn,
+  targets: readonly string[] | undefined,
+): boolean {
+  const secretFiles = stored.annotations?.[annotationKeyOf(rows.secretFiles)] ?? {}
+  return (
+    Bun.deepEquals(secretFiles, fields.secret_files ?? {}) &&
+    (fields.files ?? []).every(({ target }) => targets?.includes(target) ?? true)
+  )
 }
 
 function warningOf(service: string, held: FileModes): string {
