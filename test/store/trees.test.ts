@@ -227,8 +227,9 @@ test.each<TreeFiles>([
 
 test('a tree is stored whole if a link of its base becomes a directory', async () => {
   await using bundles = new Bundles(newPath())
-  await sendTree(bundles, treeOf({ ...packages, a: '-> lib' }))
-  const next = treeOf({ ...packages, 'a/b': '' })
+  // With files behind the link, the check of a layer would find them, and rebuild the tree.
+  await sendTree(bundles, treeOf({ ...packages, a: '-> empty', 'empty/': '' }))
+  const next = treeOf({ ...packages, 'a/b': '', 'empty/': '' })
   await sendTree(bundles, next)
   expect(bundles.trees.layout.baseOf(next.hash)).toBeUndefined()
 })
