@@ -73,7 +73,8 @@ export function compareProcesses(outcome: Outcome, before: readonly Seen[], now:
   const missing = runningNamesOf(model.app).flatMap((name): Difference[] => {
     const [wanted] = allowedValuesOf(model, name)
     const runs = now.some(one => one.service === name && Bun.deepEquals(one.values, wanted))
-    const text = `no process of ${name} runs with ${JSON.stringify(wanted)}`
+    const seen = JSON.stringify(now.filter(one => one.service === name).map(one => one.values))
+    const text = `no process of ${name} runs with ${JSON.stringify(wanted)}, but with ${seen}`
     return runs ? [] : [{ subject: 'missing', text }]
   })
   const wrong = now.flatMap((seen): Difference[] => {

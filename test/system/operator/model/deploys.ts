@@ -4,6 +4,7 @@ import {
   type App,
   type DeployRecord,
   hasFailedRollout,
+  lastServedPositionOf,
   type Model,
   type Outcome,
   type Service,
@@ -46,14 +47,15 @@ function isSpecified({ app }: Model, { source, flag, interrupt }: Deploy): boole
   return changesOnlyWeb && !web.isStopped && !hasFailedRollout(app)
 }
 
-/** The database and the app's own settings go first, then the job, and then the rest. */
+/** A changed database goes first with the app's own settings, then the job, and then the rest. */
 function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   const { app } = model
   const isCompose = model.workload === 'compose'
   if (flaw === 'build' || flaw === 'secret') return { isDone: false, hasJob: false }
-  if (flag === '--prune') app.config = 0
+  const former = structuredClone(app)
   app.port = source.port
   store(app, 'db', { release: source.db, files: 0, config: 0, isBroken: false })
+  if (flag === '--prune' && !Bun.deepEquals(former, app)) app.config = 0
 
   const { web } = app.services
   const isNewCode = web === undefined || web.versions.every(one => one.release !== source.web)
@@ -67,6 +69,7 @@ function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   const isBroken = source.failsAt === 'start'
   const version = { release: source.web, files: source.files, config, isBroken }
   app.host = source.host
+  if (flag === '--prune') app.config = 0
   if (flag === '--traffic=50%' && web !== undefined) {
     web.canary = web.versions.push({ ...version, previous: web.current }) - 1
     return { isDone: true, hasJob }
@@ -79,16 +82,20 @@ function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   return { isDone: !isBroken, hasJob }
 }
 
-export function store(app: App, name: string, { previous: _own, ...version }: Version): void {
+export function store(app: App, name: string, given: Version): void {
+  const version = contentOf(given)
   const service = app.services[name]
   if (service === undefined) {
     app.services[name] = { versions: [version], current: 0, secret: 0, isStopped: false }
     return
   }
-  const { previous: _, ...stored } = versionOf(service)
-  if (Bun.deepEquals(stored, version)) return
-  const count = service.versions.push({ ...version, previous: servingPositionOf(service) })
-  switchTo(app, service, count - 1)
+  if (Bun.deepEquals(contentOf(versionOf(service)), version)) return
+  const previous = lastServedPositionOf(service)
+  switchTo(app, service, service.versions.push({ ...version, previous, isUntried: true }) - 1)
+}
+
+function contentOf({ release, files, config, isBroken }: Version): Version {
+  return { release, files, config, isBroken }
 }
 
 function hasSameDatabase(before: App, after: App): boolean {
@@ -147,7 +154,7 @@ function rollBackApp(model: Model): Outcome[] {
 function needsDroppedVersion({ app }: Model, { before }: DeployRecord): boolean {
   return Object.entries(before.services).some(([name, service]) => {
     const count = app.services[name]?.versions.length ?? 0
-    return count - servingPositionOf(service) >= keptCount
+    return count - lastServedPositionOf(service) >= keptCount
   })
 }
 
@@ -157,7 +164,7 @@ function revert(app: App, { before, after }: Pick<DeployRecord, 'before' | 'afte
     if (former === undefined) delete app.services[name]
     else if (deployed === undefined) app.services[name] ??= withoutHistory(former)
     else if (now !== undefined && former.versions.length !== deployed.versions.length) {
-      switchTo(app, now, servingPositionOf(former))
+      switchTo(app, now, lastServedPositionOf(former))
     }
   }
   // Settings go back, except for those that have been changed since.

@@ -8,6 +8,7 @@ import {
   type Outcome,
   runningNamesOf,
   serviceOf,
+  setIsStopped,
   versionOf,
 } from './state.ts'
 
@@ -108,7 +109,7 @@ function setStopped(model: Model, target: Target, isStopped: boolean): Outcome[]
   const services = names.map(name => serviceOf(model.app, name))
   if (services.every(one => one.isStopped === isStopped)) return []
   if (services.some(one => one.fallback !== undefined)) return []
-  for (const service of services) service.isStopped = isStopped
+  for (const service of services) setIsStopped(service, isStopped)
   return [{ model, codes: [0], kept: othersOf(model, names) }]
 }
 
@@ -140,8 +141,9 @@ function saveOrRestore(model: Model, kind: 'backup' | 'restore' | 'snapshot' | '
   // A service that still exists keeps its own versions, and gets that of the backup as a new one.
   for (const [name, saved] of Object.entries(model.app.services)) {
     store(app, name, versionOf(saved))
-    const { secret, isStopped } = saved
-    model.app.services[name] = { ...serviceOf(app, name), secret, isStopped, canary: undefined }
+    const restored = { ...serviceOf(app, name), secret: saved.secret, canary: undefined }
+    setIsStopped(restored, saved.isStopped)
+    model.app.services[name] = restored
   }
   return [{ model, codes: [0] }]
 }

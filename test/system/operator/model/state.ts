@@ -8,6 +8,8 @@ export interface Version {
   isBroken: boolean
   /** The position of the version that served before this one. */
   previous?: number | undefined
+  /** It was deployed while the service was stopped, and has not served since. */
+  isUntried?: boolean | undefined
 }
 
 /** What a process has in its environment. */
@@ -113,6 +115,18 @@ export function servingPositionOf(service: Service): number {
   return service.fallback?.version ?? service.current
 }
 
+/** The version to which the rollback of the next deploy returns. */
+export function lastServedPositionOf(service: Service): number {
+  const position = servingPositionOf(service)
+  const { isUntried, previous = position } = versionOf(service, position)
+  return isUntried ? previous : position
+}
+
+export function setIsStopped(service: Service, isStopped: boolean): void {
+  service.isStopped = isStopped
+  if (!isStopped) versionOf(service).isUntried = undefined
+}
+
 export function valuesOf(app: App, service: Service, position = service.current): Values {
   const { release, config } = versionOf(service, position)
   return { release, config, secret: service.secret, appConfig: app.config, appSecret: app.secret }
@@ -128,6 +142,7 @@ export function switchTo(app: App, service: Service, position: number): void {
   service.fallback = versionOf(service, position).isBroken ? serving : undefined
   service.current = position
   service.canary = undefined
+  if (!service.isStopped) versionOf(service).isUntried = undefined
 }
 
 export function hasFailedRollout(app: App): boolean {
