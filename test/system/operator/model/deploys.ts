@@ -38,10 +38,15 @@ export function deploy(model: Model, action: Deploy): Outcome[] {
   ]
 }
 
-function isSpecified({ app }: Model, { source, flag, interrupt }: Deploy): boolean {
+function isSpecified({ app, workload }: Model, action: Deploy): boolean {
+  const { source, edit, flag, interrupt } = action
   const { web, db } = app.services
   if (web === undefined || db === undefined) return true
   if (web.isStopped && (source.failsAt === 'start' || interrupt?.at === 'start')) return false
+  // Such a release passes only its first trial start, so it is repeated only as it is stored.
+  if (workload === 'processes' && edit === 'none' && source.failsAt === 'start') {
+    return versionOf(web).release === source.web && flag === undefined
+  }
   if (flag !== '--traffic=50%') return true
   const changesOnlyWeb = versionOf(db).release === source.db && source.helper in app.services
   return changesOnlyWeb && !web.isStopped && !hasFailedRollout(app)
