@@ -67,6 +67,10 @@ async function abortDeploy(deps: Deps, app: string, request: Request) {
     await Bun.sleep(pollMs)
     left = joinLists(await releases.list(app))
   }
+  // The request that ran the job may have been lost with its node.
+  const unfinished = lock && items.length === 0 ? deps.wantedFiles.findUnfinished(lock) : undefined
+  if (unfinished && holder)
+    await deps.wantedFiles.putBack(deps.guard.adminRequestOf(request), unfinished, lock?.id)
   const response = jsonResponse({ items, lock_holder: holder })
   if (aborted.missing.length > 0)
     response.headers.set(missingNodesHeader, aborted.missing.join(', '))

@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
-import { type DeployRecord, findOwnRecord } from '../../model/deploys/record.ts'
+import { type DeployMark, type DeployRecord, findOwnRecord } from '../../model/deploys/record.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import {
   areSame,
@@ -18,6 +18,7 @@ import type { Fn } from '../../model/objects.ts'
 import { volumeSettings } from '../../model/volume-settings.ts'
 import type { ReleasePlan } from '../../processes/types.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
+import type { DeployLock } from '../../store/state/kinds/deploy-locks.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import type { ProjectInput } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
@@ -25,6 +26,11 @@ import { planFiles, planVolumes } from '../projects/volumes.ts'
 
 type Cluster = Pick<ClusterParts, 'store' | 'state' | 'clock'> & {
   readonly readBarrier: ReadBarrier
+}
+
+/** Whoever causes the restarts. It is an `AdminRequest`, except after a crash. */
+export type Author = Pick<AdminRequest, 'restart' | 'addNotice'> & {
+  readonly deployMark?: DeployMark | undefined
 }
 
 export interface WantedFilesDeps {
@@ -106,7 +112,7 @@ export class WantedFilesControl {
    * whether the wanted files have changed. `lockId` is undefined if the server holds the lock.
    */
   async putBack(
-    adminRequest: AdminRequest,
+    author: Author,
     { app, fns }: ReleasePlan,
     lockId: string | undefined,
   ): Promise<boolean> {
@@ -116,8 +122,10 @@ export class WantedFilesControl {
     // After `fnd abort`, the next deploy may have begun.
     if (lockId !== undefined && (state.deployLock(app.name)?.id ?? lockId) !== lockId) return false
     const stored = this.#fnsOf(app.id)
-    const { deployMark: mark } = adminRequest
-    const record = mark && findOwnRecord(state.deployRecords(app.id), mark)
+    const records = state.deployRecords(app.id)
+    const record = author.deployMark
+      ? findOwnRecord(records, author.deployMark)
+      : records.find(({ id }) => id === lockId)
     const former = record && state.filesBeforeDeploy(app.id, record)
     const jobs = fns.filter(runsOnce).map(({ name }) => name)
     const before = state.wantedFiles(app.id)
@@ -125,8 +133,17 @@ export class WantedFilesControl {
     await this.#set(app.id, wanted)
     // A service that this deploy has replaced keeps running. Any other may have crashed meanwhile.
     const isFormer = (fn: Fn): boolean => includesAll(wanted, fileSourcesOf(fn))
-    await this.#update(adminRequest, stored, (fn, differs) => differs && isFormer(fn))
+    await this.#update(author, stored, (fn, differs) => differs && isFormer(fn))
     return wanted.length > 0 && !includesAll(wanted, before)
+  }
+
+  /** The app and its functions, if the deploy with this lock has run a job and is incomplete. */
+  findUnfinished({ app: name, id }: Pick<DeployLock, 'app' | 'id'>): ReleasePlan | undefined {
+    const { state, store } = this.#cluster
+    const app = store.routes.appByName(name)
+    const [last] = app ? state.deployRecords(app.id) : []
+    if (app === undefined || last?.id !== id || !last.isAttempt || !last.hasJobs) return undefined
+    return state.filesBeforeDeploy(app.id, last) && { app, fns: this.#fnsOf(app.id) }
   }
 
   /** No lock is named, because the files must also go back after `fnd abort` has revoked it. */
@@ -139,7 +156,7 @@ export class WantedFilesControl {
 
   /** Applies the wanted files, and restarts those of `fns` whose files have changed as they ran. */
   async #update(
-    adminRequest: AdminRequest,
+    author: Author,
     fns: readonly Fn[],
     mayRestart: (fn: Fn, differs: boolean) => boolean = () => true,
   ): Promise<void> {
@@ -149,11 +166,11 @@ export class WantedFilesControl {
       .filter(fn => changed.some(one => one.fnId === fn.id && mayRestart(fn, one.differs)))
       .filter(fn => !runsOnce(fn) && !this.#hasRollout(fn.id))
     if (outdated.length === 0) return
-    await adminRequest.restart(outdated, this.#cluster.clock.nowMs())
+    await author.restart(outdated, this.#cluster.clock.nowMs())
     for (const { appId, name } of outdated) {
       const path = `${this.#cluster.state.app(appId)?.name}/${name}`
       const message = `${path} restarts, because its mounted files have changed`
-      adminRequest.addNotice(notice('files-changed', message))
+      author.addNotice(notice('files-changed', message))
     }
   }
 

@@ -74,9 +74,11 @@ async function storeUnderLock(
     const storing = store(session, target, fns, options)
     const result = await showStartsDuring(session, name, storing, target.advisePort).catch(
       async error => {
-        if (options.rollbackOnFailure) await rollBackOwnDeploy(session, name)
-        else if (!options.watch) await noteHowToUndo(session, name)
-        throw error
+        if (!options.rollbackOnFailure && !options.watch) await noteHowToUndo(session, name)
+        const isUndone = options.rollbackOnFailure && (await rollBackOwnDeploy(session, name))
+        // The error's own hint is about a change that is still stored.
+        const hint = 'this deploy has been rolled back; correct the cause, and deploy again'
+        throw isUndone && error instanceof CliError ? error.with({ hint }) : error
       },
     )
     await target.finish?.()

@@ -17,9 +17,10 @@ export function checkRollbackOnFailure({ flags }: Session, options: DeployOption
 
 /**
  * Undoes what the failed deploy has stored. The caller must still hold the deploy lock. A failure
- * is only printed, because the command ends with the deploy's own error.
+ * is only printed, because the command ends with the deploy's own error. Returns whether a rollback
+ * has been made.
  */
-export async function rollBackOwnDeploy(given: Session, name: string): Promise<void> {
+export async function rollBackOwnDeploy(given: Session, name: string): Promise<boolean> {
   const session = new Session(given.host, { ...given.flags, yes: true, check: true })
   const { client, terminal } = session
   client.deployId = given.client.deployId
@@ -29,7 +30,7 @@ export async function rollBackOwnDeploy(given: Session, name: string): Promise<v
       `warning: nothing is rolled back, because the deploy of ${name} ran without a lock; ` +
         'the server may be older than 0.8.0',
     )
-    return
+    return false
   }
   try {
     const app = await findApp(client, name)
@@ -37,12 +38,21 @@ export async function rollBackOwnDeploy(given: Session, name: string): Promise<v
       app && (await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }))
     const own = records?.items.find(one => one.is_own)
     if (app === undefined || own === undefined) terminal.note(unchangedText(name))
-    else terminal.note(await undoAlone(session, app, own.number))
+    else if (own.number === 1) terminal.note(firstText(name))
+    else {
+      terminal.note(await undoAlone(session, app, own.number))
+      return own.app_changed || own.functions.some(({ changed }) => changed)
+    }
   } catch (error) {
     if (!(error instanceof CliError)) throw error
     const lines = [`warning: the rollback of ${name} has failed: ${error.message}`, error.hint]
     terminal.note(lines.filter(Boolean).join('\n').split('\n').map(printable).join('\n'))
   }
+  return false
+}
+
+function firstText(app: string): string {
+  return `warning: the first deploy of ${app} has nothing to go back to, so what it has stored stays`
 }
 
 function unchangedText(app: string): string {

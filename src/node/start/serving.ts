@@ -1,7 +1,9 @@
 /** The last phases of a start: the API, the ports for clients, and the first work. */
 
+import { putBackAfterCrash } from '../../api/deploy/after-crash.ts'
+import { WantedFilesControl } from '../../api/deploy/wanted-files.ts'
 import { AdminPorts } from '../../api/listeners/ports.ts'
-import { every } from '../../base/faults.ts'
+import { contain, every } from '../../base/faults.ts'
 import { isEveryAddress } from '../../base/parse/address.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { commit, version } from '../../base/version.ts'
@@ -48,7 +50,31 @@ export function openApi(opening: AsyncDisposableStack, node: Reporting): Api {
     webhook: opening.use(openWebhook({ config, log, cluster, status, lifecycle })),
     certificates: tls?.certificates,
   })
+  opening.use(finishInterruptedDeploys(node))
   return { ...node, adminPorts, served }
+}
+
+function finishInterruptedDeploys(node: Reporting): Disposable {
+  const { cluster, exec, processes, rollouts, log, catchUp } = node
+  const wantedFiles = new WantedFilesControl(cluster, exec.volumes)
+  const deps = {
+    state: cluster.state,
+    deployLocks: processes.deployLocks,
+    wantedFiles,
+    rollouts,
+    log,
+  }
+  const closed = new AbortController()
+  const run = () =>
+    contain({ operation: 'taking back mounted files' }, () =>
+      putBackAfterCrash(deps, closed.signal),
+    )
+  // `NodeLifecycle` reports a failure to catch up.
+  catchUp.current.then(
+    () => closed.signal.aborted || run(),
+    () => undefined,
+  )
+  return { [Symbol.dispose]: () => closed.abort() }
 }
 
 export function listenForClients(node: Api, listen: Listen | undefined): Promise<Listener> {

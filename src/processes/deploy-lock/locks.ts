@@ -148,6 +148,19 @@ export class DeployLocks {
     }
   }
 
+  /** Resolves with true once the lock could be taken over, or with false if it ends before that. */
+  async waitUntilAbandoned({ app, id }: DeployLock, signal: AbortSignal): Promise<boolean> {
+    while (!signal.aborted) {
+      const stored = this.#cluster.state.deployLock(app)
+      if (stored?.id !== id) return false
+      const facts = await this.#factsOf(app, stored)
+      const abandonedMs = this.#abandonedMs(app, isAbandoned(facts) ? stored : undefined)
+      if (abandonedMs >= takeoverDelayMs(facts)) return true
+      await this.#waitForChange(app, id, gatherIntervalMs, signal)
+    }
+    return false
+  }
+
   /** Returns for how long each look from this node has found `lock` abandoned. */
   #abandonedMs(app: string, lock: DeployLock | undefined): number {
     const nowMs = this.#cluster.clock.monotonicMs()

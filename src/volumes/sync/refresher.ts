@@ -4,6 +4,7 @@
  */
 
 import * as is from '../../base/shape.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import { inBody } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import { mountsOf, volumeNameOf } from '../../model/volume-settings.ts'
@@ -26,6 +27,8 @@ const refreshMethod = new PeerMethod('volume.refresh-files', {
   response: inBody(is.array(isChangedService)),
   timeoutMs: 900_000,
 })
+
+const openingMsMax = 10_000
 
 /** The mounts of one named volume. */
 interface Folder {
@@ -60,8 +63,14 @@ export class FileRefresher {
   }
 
   async #refreshHere(name: string, fnIds: readonly string[]): Promise<ChangedService[]> {
-    const { deps, reconciler, users } = this.#service
+    const { deps, reconciler, users, view } = this.#service
     await deps.cluster.readBarrier.linearize()
+    // A volume that is about to open, as after a crash of fnd, may have containers that still run.
+    const isDecided = (): boolean =>
+      reconciler.homes.get(name)?.mayWrite === true ||
+      view.get(name)?.home !== deps.cluster.nodeId ||
+      view.get(name)?.isParked === true
+    await pollUntil(deps.cluster.clock, isDecided, { pollMs: 50, timeoutMs: openingMsMax })
     const home = reconciler.homes.get(name)
     if (!home?.mayWrite) return []
     const routes = users.members.of(name).filter(({ fn }) => fnIds.includes(fn.id))

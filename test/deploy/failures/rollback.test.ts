@@ -177,7 +177,9 @@ async function deployedStack() {
 test('--rollback-on-failure undoes its own changes, and no rollback follows it back', async () => {
   using shop = await deployedStack()
   const output = await shop.fail(stack(shop.app, 4, true), ' --rollback-on-failure')
-  expect(output).toMatch(/^1 .*rolled back deploy 4 of shop.*\nerror: /s)
+  expect(output).toMatch(
+    /^1 .*rolled back deploy 4 of shop.*\nerror: .*\nhint: this deploy has been/s,
+  )
   expect(await shop.serves()).toBe('release 3')
   expect(await (await fetch(`${fnd.url}/t/${shop.app}/web/`)).text()).toBe('web 3')
   await shop.user.ok(`rollback ${shop.app}`)
@@ -260,3 +262,10 @@ test('the rollback of a deploy alone leaves a version that was chosen meanwhile'
   await fnd.ok(`POST /fnd/v1/apps/${id}/rollback`, { deploy: 3, alone: true })
   expect(await shop.serves()).toBe('release 1')
 })
+
+test('--rollback-on-failure leaves what a first deploy has stored', async () => {
+  using user = new InProcessWorkspace(fnd, stack('first', 1, true))
+  const output = await user.fails('deploy --rollback-on-failure')
+  expect(output).toMatch(/^1 .*warning: the first deploy of first has nothing to go back to/s)
+  expect(await (await fetch(`${fnd.url}/t/first/pay`)).text()).toBe('release 1')
+}, 60_000)

@@ -69,7 +69,7 @@ test("one service's rollback and failed rollout reach all that share the folder"
   await stack.release('two')
   expect(await stack.pages()).toBe('two two two')
 
-  await stack.release('broken', { code: 1 })
+  expect(await stack.release('broken', { code: 1 })).not.toContain('have changed since')
   expect(await stack.pages()).toBe('two two two')
   const apart = { ...sharingServices.job, volumes: ['data:/data'], command: 'false' }
   await stack.release('three', { code: 1 }, { job: apart })
@@ -102,6 +102,22 @@ test('a job keeps its files during a restart, and an interruption takes them bac
   await stack.ok('stop wiki')
 })
 
+test('the former files come back after fnd has crashed during a job', async () => {
+  using stack = new SharedFolderStack(fnd, 'crash')
+  await stack.release('one')
+  await stack.sh('web', 'touch /data/slow')
+  stack.write({ 'site/page': 'two' })
+  const deploy = stack.start('deploy compose.yaml', { env: { DOCKER_HOST: 'none' } })
+  const hasBegun = async () => (await stack.sh('web', 'cat /data/seen')) === 'two'
+  await until(hasBegun, 'the job runs', 120_000)
+  await fnd.stop('SIGKILL')
+  await deploy.ended
+  await fnd.start()
+  const isBack = async () => (await stack.pages().catch(String)) === 'one one one'
+  await until(isBack, 'the former files serve', 120_000)
+  await stack.ok('stop crash')
+})
+
 test('a deploy that fails before it reaches a folder leaves that folder alone', async () => {
   using stack = new SharedFolderStack(fnd, 'early')
   const servicesWith = (command?: string) => ({
@@ -114,6 +130,23 @@ test('a deploy that fails before it reaches a folder leaves that folder alone', 
   await stack.ok('restart early/web --yes')
   expect(await stack.pages()).toBe('one one one')
   await stack.ok('stop early')
+})
+
+test('a deploy warns if a failed start takes back some files of another service', async () => {
+  using stack = new MountingStack(fnd, 'mixed')
+  const app = shellService(['./code:/code'])
+  const web = loadingService({ volumes: ['./code/site:/site:ro'], depends_on: ['app'] })
+  const deploy = (page: string, code = 0) => {
+    stack.write({ 'code/site/page': page, 'code/main': page })
+    return stack.deploy({ app, web }, { code })
+  }
+  await deploy('one')
+  const hint = /of mixed\/app have changed .* instead: fnd (.*)/.exec(
+    await deploy('broken', 1),
+  )?.[1]
+  await stack.ok(`${hint} --yes`)
+  expect(await stack.sh('app', 'cat /code/main /code/site/page')).toBe('oneone')
+  await stack.ok('stop mixed')
 })
 
 test('a release command gets the new files, and the old version then its own', async () => {

@@ -4,11 +4,17 @@ import { posix } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { functionSettings } from '../../../model/function-settings.ts'
+import { filesSetting } from '../../../model/images/mounted-files.ts'
 import type { FileList, SyncEvent } from '../../../model/named-volumes/sync-report.ts'
 import { isWithin } from '../../../model/volume-settings.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
+import { findApp, listFns } from '../../objects.ts'
 import { printable } from '../../output/terminal-text.ts'
+import { listServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
+
+const oldStartMsMax = 10_000
+const pollMs = 100
 
 type NamedVolume = WireVolume['paths'][number]
 
@@ -21,9 +27,32 @@ export async function watchSyncedFiles(
   const before = await listVolumes(session, appName)
   return {
     async [Symbol.asyncDispose]() {
+      if (before.length > 0) await waitForOldVersions(session, appName)
       for (const line of describeSyncedFiles(before, await listVolumes(session, appName)))
         session.terminal.note(printable(line))
     },
+  }
+}
+
+/** After a failed rollout, it is the start of the old version that brings its files back. */
+async function waitForOldVersions({ client }: Session, appName: string): Promise<void> {
+  try {
+    const app_id = (await findApp(client, appName))?.id
+    if (app_id === undefined) return
+    const { items } = await client.request('GET /fnd/v1/apps/:app_id/rollouts', { app_id })
+    const failed = items.filter(one => one.failure && one.has_volume).map(({ fn_id }) => fn_id)
+    const ids = (failed.length > 0 ? await listFns(client, app_id) : [])
+      .filter(({ id, annotations }) => failed.includes(id) && annotations?.[filesSetting])
+      .map(({ id }) => id)
+    for (const untilMs = performance.now() + oldStartMsMax; ids.length > 0; ) {
+      const states = await listServices(client, ids)
+      const isOver = states.every(({ state }) => state !== 'starting' && state !== 'down')
+      if (isOver || performance.now() > untilMs) return
+      await Bun.sleep(pollMs)
+    }
+  } catch (error) {
+    // The listing of the volumes, which follows, reports a server that does not respond.
+    if (!(error instanceof CliError)) throw error
   }
 }
 
@@ -83,10 +112,12 @@ function describeConflicts(volume: WireVolume, named: NamedVolume): string[] {
 function describeOverridden(volume: WireVolume, { sync }: NamedVolume): string[] {
   return (sync?.overridden ?? []).map(mount => {
     const at = mount.lastIndexOf(':')
-    const service = shellWord(`${volume.function.split('/')[0]}/${mount.slice(0, at)}`)
+    const app = `${volume.function.split('/')[0]}/`
+    const service = shellWord(app + mount.slice(0, at))
     return (
       `warning: the project's files in ${mount.slice(at + 1)} of ${service} have changed since ` +
-      `it started; to make it read them: fnd restart ${service}`
+      `it started; to make it read them: fnd restart ${service}; ` +
+      `to undo the whole deploy instead: fnd rollback ${shellWord(app)}`
     )
   })
 }

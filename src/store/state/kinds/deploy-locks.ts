@@ -7,7 +7,7 @@ import * as is from '../../../base/shape.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'
-import type { Rows } from '../rows.ts'
+import { type Rows, text } from '../rows.ts'
 
 export const deployLocksSince = 11
 
@@ -55,7 +55,11 @@ const rules = {
   ),
 }
 
-const queries = (rows: Rows) => ({ deployLock: (app: string) => columns.find(rows, app) })
+const queries = (rows: Rows) => ({
+  deployLock: (app: string) => columns.find(rows, app),
+  lockedApps: (): string[] =>
+    rows.all('SELECT * FROM deploy_locks ORDER BY app').map(row => text(row, 'app')),
+})
 
 const damage: DamagePolicies<typeof tables> = { deploy_locks: { row: 'absent' } }
 
