@@ -192,6 +192,7 @@ function rollBackWeb(model: Model): Outcome[] {
     model.hasAttempt = false
     return [{ model, codes: [0], kept: Object.keys(app.services), says: /nothing/ }]
   }
+  if (web.canary === undefined && versionOf(web).isRestored) return []
   const target = web.canary === undefined ? versionOf(web).previous : web.current
   if (target === undefined) return [{ model, codes: [1], kept: Object.keys(app.services) }]
   switchTo(app, web, target)

@@ -138,10 +138,11 @@ function saveOrRestore(model: Model, kind: 'backup' | 'restore' | 'snapshot' | '
   }
   if (backup === undefined) return []
   Object.assign(model, structuredClone(backup), { records: [], hasAttempt: false })
-  // A service that still exists keeps its own versions, and gets that of the backup as a new one.
+  // A service that still exists keeps its own earlier versions.
   for (const [name, saved] of Object.entries(model.app.services)) {
     store(app, name, versionOf(saved))
     const restored = { ...serviceOf(app, name), secret: saved.secret, canary: undefined }
+    versionOf(restored).isRestored = true
     setIsStopped(restored, saved.isStopped)
     model.app.services[name] = restored
   }

@@ -10,6 +10,8 @@ export interface Version {
   previous?: number | undefined
   /** It was deployed while the service was stopped, and has not served since. */
   isUntried?: boolean | undefined
+  /** The manual does not say whether a restore adds a version or edits the current one. */
+  isRestored?: boolean
 }
 
 /** What a process has in its environment. */
