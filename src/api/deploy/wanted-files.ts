@@ -28,7 +28,7 @@ type Cluster = Pick<ClusterParts, 'store' | 'state' | 'clock'> & {
   readonly readBarrier: ReadBarrier
 }
 
-/** Whoever causes the restarts. It is an `AdminRequest`, except after a crash. */
+/** The author of the restarts. It is an `AdminRequest`, except after a crash. */
 export type Author = Pick<AdminRequest, 'restart' | 'addNotice'> & {
   readonly deployMark?: DeployMark | undefined
 }
