@@ -65,13 +65,15 @@ export class WantedFilesControl {
   ): readonly ObjectCommand[] {
     const { state } = this.#cluster
     const saved = undone.map(record => state.filesBeforeDeploy(appId, record))
-    const former = saved.findLast(Boolean)
+    const at = saved.findLastIndex(Boolean)
+    const former = saved[at]
     if (former === undefined) return commands
     const switched = this.#fnsOf(appId)
       .filter(fn => !runsOnce(fn) && !commands.some(one => 'id' in one && one.id === fn.id))
-      .filter(fn => state.currentVersion(fn).number !== undone[0]?.versions[fn.name])
+      .filter(fn => state.currentVersion(fn).number !== undone[at]?.versions[fn.name])
     const sources = filesAfterRollback(state.wantedFiles(appId), former, switched)
-    const isIncomplete = saved.at(-1) === undefined
+    // A service may go back to a version that it was switched to between two of these deploys.
+    const isIncomplete = undone.length > 1
     return [...commands, { type: 'files.set', appId, sources, isIncomplete }]
   }
 

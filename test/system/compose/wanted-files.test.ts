@@ -85,6 +85,20 @@ test("one service's rollback and failed rollout reach all that share the folder"
   await stack.ok('stop blog')
 })
 
+test('a rollback between a failed deploy and its repeat keeps its files', async () => {
+  using stack = new SharedFolderStack(fnd, 'news')
+  await stack.release('one')
+  await stack.release('two')
+  await stack.sh('web', 'touch /data/busy')
+  await stack.release('three', { code: 1 })
+  await stack.ok('rollback news/web v1 --yes')
+  await stack.sh('web', 'rm /data/busy')
+  await stack.release('three')
+  await stack.ok('rollback news --yes')
+  expect(await stack.pages()).toBe('one one one')
+  await stack.ok('stop news')
+})
+
 test('a job keeps its files during a restart, and an interruption takes them back', async () => {
   using stack = new SharedFolderStack(fnd, 'wiki')
   await stack.release('one')

@@ -119,11 +119,30 @@ function addRecord(model: Model, before: App, hasFailed: boolean): void {
   const isMerged = (last: DeployRecord) => !hasFailed || isEffective(record) || !isEffective(last)
   for (let last = records.at(-1); last?.hasFailed && isMerged(last); last = records.at(-1)) {
     records.pop()
-    if (isEffective(last)) Object.assign(record, { before: last.before, serial: last.serial })
+    if (isEffective(last))
+      Object.assign(record, { before: rewound(record.before, last), serial: last.serial })
   }
   if (isEffective(record) || hasFailed) records.push(record)
   const versionsIn = (app: App) => app.services.web?.versions.length
   model.hasAttempt = hasFailed && versionsIn(record.before) === versionsIn(record.after)
+}
+
+/** The app without the changes of a failed deploy, but with those that were made by hand since. */
+function rewound(found: App, { before, after }: DeployRecord): App {
+  const app = { ...structuredClone(found), job: before.job }
+  for (const key of ['config', 'host', 'port'] as const) {
+    if (found[key] === after[key]) app[key] = before[key]
+  }
+  if (before.files !== after.files) app.files = before.files
+  for (const name of new Set([...Object.keys(before.services), ...Object.keys(after.services)])) {
+    const former = before.services[name]
+    if (former === undefined) delete app.services[name]
+    else if (former.versions.length !== after.services[name]?.versions.length) {
+      app.services[name] = former
+      if (name === 'web') app.files = before.files
+    }
+  }
+  return app
 }
 
 /**
