@@ -142,9 +142,8 @@ export function compareStatus(model: Model, { code, stdout }: Result): Differenc
   const wantedStates = Object.entries(model.app.services).map(
     ([name, { isStopped }]) => `shop/${name} ${isStopped ? 'stopped' : 'up'}`,
   )
-  const warnings = cluster.warnings
-    .map(one => one.code)
-    .filter(one => !toleratedWarnings.includes(one))
+  const all = cluster.warnings.map(one => one.code)
+  const warnings = all.filter(one => !toleratedWarnings.includes(one))
   const isMixed = model.oldNodes > 0 && model.oldNodes < model.nodes
   const wantedWarnings = hasFailedRollout(model.app) ? ['rollout-failed'] : []
   return [
@@ -155,7 +154,7 @@ export function compareStatus(model: Model, { code, stdout }: Result): Differenc
       warnings.filter(one => !(isMixed && one === 'mixed-versions')),
       wantedWarnings,
     ),
-    ...expectEqual('status', 'the exit code of fnd status', code, 0),
+    ...expectEqual('status', `the exit code of fnd status with [${all}]`, code, 0),
   ]
 }
 

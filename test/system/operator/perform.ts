@@ -136,6 +136,10 @@ export class Performer {
     if (result.code !== 0) return result
     await until(() => !machine.fnd.isRunning, `${machine.name} has left`)
     await site.addNode(at, machine.program, machine.daemon)
+    // A node that is drained before its promotion would leave the cluster with two voters.
+    const isVoter = async () =>
+      (await site.machine(at).fnd.api('GET', '/fnd/v1/status')).cluster.role === 'voter'
+    await until(isVoter, 'the new node is a voter', 60_000)
     return result
   }
 
