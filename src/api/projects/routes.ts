@@ -6,10 +6,8 @@
 
 import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { functionSettings } from '../../model/function-settings.ts'
 import { notice } from '../../model/notices.ts'
 import { dependenciesOf } from '../../model/services/order.ts'
-import { readSettings } from '../../model/setting.ts'
 import { functionMemoryMbMax } from '../../model/setting-sections/instance.ts'
 import type { AnnounceNames } from '../../network/announce.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
@@ -31,6 +29,7 @@ import { checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
 import { withUnknownSettings } from './older-clients.ts'
 import { invalid, Plan } from './plan.ts'
+import { checkRequired, warnOfRequired } from './required.ts'
 import { runTrialStarts } from './trial-starts.ts'
 import { plannedMountsOf } from './volumes.ts'
 
@@ -63,6 +62,7 @@ export function projectsApi(
         return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
       }
       checkPlan(deps, draft)
+      if (!body.is_partial) warnOfRequired(deps, draft)
       // The starts of many functions can take longer than the connection's idle timeout.
       holdConnection(request)
       // The client repeats the request after asking its user to confirm. The review therefore comes
@@ -205,28 +205,5 @@ function prunedChanges(deps: Deps, input: ProjectInput): ProjectChange[] {
         details: [`pruning would fail: ${error.message}`],
       },
     ]
-  }
-}
-
-function checkRequired({ state }: ProjectsApiDeps, { input, app, changedFns }: Plan): void {
-  for (const fn of changedFns) {
-    const { requires = [], secrets: brought } =
-      input.functions.find(({ name }) => name === fn.name) ?? {}
-    const secrets = state.secretsFor(app.id, fn.id).map(({ name }) => name)
-    const given = new Set([...Object.keys({ ...app.config, ...fn.config, ...brought }), ...secrets])
-    if (input.redis ?? state.redisApp(app.id)) given.add('REDIS_URL')
-    const { secretFiles = {} } = readSettings(functionSettings.service, fn.annotations)
-    for (const [path, name] of Object.entries(secretFiles)) {
-      if (secrets.includes(name) || brought?.[name] !== undefined) continue
-      const command = `fnd secrets set ${app.name}/${fn.name} ${name}`
-      throw invalid('requires', `${fn.name} needs a secret for ${path}; set it with: ${command}`)
-    }
-    const missing = requires.filter(name => !given.has(name)).join(', ')
-    if (missing !== '')
-      throw invalid(
-        'requires',
-        `${fn.name} needs ${missing} in config or as a secret; ` +
-          `set a secret with: fnd secrets set ${app.name}/${fn.name} NAME`,
-      )
   }
 }

@@ -269,3 +269,10 @@ test('--rollback-on-failure leaves what a first deploy has stored', async () => 
   expect(output).toMatch(/^1 .*warning: the first deploy of first has nothing to go back to/s)
   expect(await (await fetch(`${fnd.url}/t/first/pay`)).text()).toBe('release 1')
 }, 60_000)
+
+test('a deploy warns of a required secret that an unchanged function lacks', async () => {
+  using shop = await deployedTwice()
+  shop.user.write({ 'app.yaml': projectOf(shop.app, required) })
+  const { code, stderr } = await shop.user.run('deploy')
+  expect([code, stderr]).toEqual([0, expect.stringContaining('warning: pay needs KEY')])
+})

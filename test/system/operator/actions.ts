@@ -55,8 +55,8 @@ function edited(source: Source, { edit, flaw, interrupt }: DeployStep, number: n
     rename: { helper: source.helper === 'mail' ? ('post' as const) : ('mail' as const) },
   }[edit]
   const failsAt = flaw === 'trial' || flaw === 'start' ? flaw : undefined
-  // A release command runs only for changed code.
-  const needsJob = files === 0 && (flaw === 'job' || interrupt !== undefined)
-  const isNewRelease = failsAt ?? source.failsAt ?? (needsJob || interrupt?.at === 'start')
+  // A release command runs, and a missing secret stops a project's deploy, only for changed code.
+  const needsCode = files === 0 && (flaw === 'job' || flaw === 'secret' || interrupt !== undefined)
+  const isNewRelease = failsAt ?? source.failsAt ?? (needsCode || interrupt?.at === 'start')
   return { ...source, ...change, ...(isNewRelease && { web: number }), failsAt }
 }
