@@ -48,7 +48,8 @@ function isSpecified({ app, workload }: Model, action: Deploy): boolean {
     return versionOf(web).release === source.web && flag === undefined
   }
   if (flag !== '--traffic=50%') return true
-  const changesOnlyWeb = versionOf(db).release === source.db && source.helper in app.services
+  const keepsDatabase = versionOf(db).release === source.db && app.port === source.port
+  const changesOnlyWeb = keepsDatabase && source.helper in app.services
   return changesOnlyWeb && !web.isStopped && !hasFailedRollout(app)
 }
 
