@@ -133,9 +133,10 @@ export class WantedFilesControl {
     const before = state.wantedFiles(app.id)
     const wanted = former ? filesAfterFailure(before, former, stored, jobs) : before
     await this.#set(app.id, wanted)
-    // A service that this deploy has replaced keeps running. Any other may have crashed meanwhile.
-    const isFormer = (fn: Fn): boolean => includesAll(wanted, fileSourcesOf(fn))
-    await this.#update(author, stored, (fn, differs) => differs && isFormer(fn))
+    // A service that the deploy had yet to replace may have started with the new files meanwhile.
+    const wasNext = (fn: Fn): boolean =>
+      includesAll(wanted, fileSourcesOf(fn)) && !includesAll(before, fileSourcesOf(fn))
+    await this.#update(author, stored, (fn, differs) => differs && wasNext(fn))
     return wanted.length > 0 && !includesAll(wanted, before)
   }
 

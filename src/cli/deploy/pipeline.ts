@@ -100,7 +100,9 @@ async function store(
   if (!options.watch) await warnOfHiddenValues(session, target, fns)
   const requests = await planRequests(session, target, fns, options)
   const hasVolumes = !options.isDry && fns.some(fn => fn.annotations[namedVolumesSetting])
-  await using _ = hasVolumes ? await watchSyncedFiles(session, target.app.name) : undefined
+  await using _ = hasVolumes
+    ? await watchSyncedFiles(session, target.app.name, !options.rollbackOnFailure)
+    : undefined
   const parts: Stored[] = []
   const whole = requests.at(-1) as DeployRequest
   const storeStep = async (request: DeployRequest): Promise<void> => {

@@ -53,7 +53,10 @@ export function rollbackTargetsOf(
     return groupOf(records[0]?.isAttempt ? records[0] : lastEffectiveOf(records))
   const newest = records.find(isInEffect)
   if (newest?.id === attempt.id) return groupOf(newest)
-  const failed = newest && hasFailed(newest) ? groupOf(newest) : []
+  // A deploy that the user has gone back to from a good one is no longer a recent failure.
+  const isGoodAndLater = (one: DeployRecord): boolean =>
+    one.number > (newest?.number ?? 0) && !one.undoes && !hasFailed(one)
+  const failed = newest && hasFailed(newest) && !records.some(isGoodAndLater) ? groupOf(newest) : []
   // The attempt has rolled itself back, which leaves the failures before it.
   if (records.some(one => one.id === attempt.id && one.undoneBy)) return failed
   // Failures in a row that have changed nothing need only one rollback.

@@ -18,17 +18,22 @@ const pollMs = 100
 
 type NamedVolume = WireVolume['paths'][number]
 
-/** Reports when the returned object is disposed, since a failed change may have applied files. */
+/**
+ * Reports when the returned object is disposed, since a failed change may have applied files. With
+ * `mayAdviseRollback`, the change is a deploy that the next rollback would undo.
+ */
 export async function watchSyncedFiles(
   session: Session,
   appName: string,
+  mayAdviseRollback = false,
 ): Promise<AsyncDisposable | undefined> {
   if (session.client.clusterVersion < functionSettings.volume.mountOptions.since) return undefined
   const before = await listVolumes(session, appName)
   return {
     async [Symbol.asyncDispose]() {
       if (before.length > 0) await waitForOldVersions(session, appName)
-      for (const line of describeSyncedFiles(before, await listVolumes(session, appName)))
+      const after = await listVolumes(session, appName)
+      for (const line of describeSyncedFiles(before, after, mayAdviseRollback))
         session.terminal.note(printable(line))
     },
   }
@@ -67,18 +72,21 @@ async function listVolumes({ client, terminal }: Session, appName: string): Prom
   }
 }
 
-export function describeSyncedFiles(
+function describeSyncedFiles(
   before: readonly WireVolume[],
   after: readonly WireVolume[],
+  mayAdviseRollback: boolean,
 ): string[] {
   const known = before.flatMap(({ paths }) => paths.flatMap(one => one.sync?.events ?? []))
+  const earlier = before.flatMap(({ paths }) => paths.flatMap(one => one.sync?.overridden ?? []))
+  const canUndo = (mount: string): boolean => mayAdviseRollback && !earlier.includes(mount)
   return after.flatMap(volume =>
     volume.paths.flatMap(named => {
       const events = named.sync?.events.filter(({ id }) => !known.some(one => one.id === id)) ?? []
       return [
         ...events.map(one => describeEvent(volume, named, one)),
         ...describeConflicts(volume, named),
-        ...describeOverridden(volume, named),
+        ...describeOverridden(volume, named, canUndo),
       ]
     }),
   )
@@ -109,15 +117,20 @@ function describeConflicts(volume: WireVolume, named: NamedVolume): string[] {
   ]
 }
 
-function describeOverridden(volume: WireVolume, { sync }: NamedVolume): string[] {
+function describeOverridden(
+  volume: WireVolume,
+  { sync }: NamedVolume,
+  canUndo: (mount: string) => boolean,
+): string[] {
   return (sync?.overridden ?? []).map(mount => {
     const at = mount.lastIndexOf(':')
     const app = `${volume.function.split('/')[0]}/`
     const service = shellWord(app + mount.slice(0, at))
+    const undo = `; to undo the whole deploy instead: fnd rollback ${shellWord(app)}`
     return (
       `warning: the project's files in ${mount.slice(at + 1)} of ${service} have changed since ` +
-      `it started; to make it read them: fnd restart ${service}; ` +
-      `to undo the whole deploy instead: fnd rollback ${shellWord(app)}`
+      `it started; to make it read them: fnd restart ${service}` +
+      (canUndo(mount) ? undo : '')
     )
   })
 }

@@ -28,6 +28,8 @@ export function deploy(model: Model, action: Deploy): Outcome[] {
     model.serial += 1
   }
   addRecord(model, isUndone ? structuredClone(model.app) : before, !isDone)
+  const record = model.records.at(-1)
+  if (record !== undefined && action.interrupt !== undefined) record.wasInterrupted = true
   return [
     {
       model,
@@ -153,7 +155,8 @@ function rewound(found: App, { before, after }: DeployRecord): App {
 export function rollBack(model: Model, target: 'app' | 'web'): Outcome[] {
   const undo = target === 'app' ? rollBackApp : rollBackWeb
   const [earlier, last] = [model.records.at(-2), model.records.at(-1)]
-  if (last === undefined || isEffective(last) || !earlier?.hasFailed) return undo(model)
+  const followsFailure = earlier?.hasFailed || earlier?.wasInterrupted
+  if (last === undefined || isEffective(last) || !followsFailure) return undo(model)
   const together = { ...structuredClone(model), hasAttempt: false }
   if (target === 'app') together.records.pop()
   return [...undo(model), ...undo(together)]

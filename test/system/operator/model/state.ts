@@ -53,6 +53,8 @@ export interface DeployRecord {
   serial: number
   /** The next deploy is its repeat, and one rollback undoes both. */
   hasFailed: boolean
+  /** Its command got a signal, so it counts as failed even if all its changes took effect. */
+  wasInterrupted?: boolean
 }
 
 /** The acknowledged writes. */
