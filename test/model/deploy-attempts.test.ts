@@ -11,7 +11,7 @@ function targetsOf(...all: Partial<DeployRecord>[]): number[] {
   return rollbackTargetsOf(records.toReversed(), attempt, () => false).map(one => one.number)
 }
 
-const selfUndone = (number: number) => [
+const selfUndone = (number: number): Partial<DeployRecord>[] => [
   { id: attempt.id, hasFailed: true, undoneBy: number + 1 },
   { undoes: number },
 ]

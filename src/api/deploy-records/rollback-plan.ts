@@ -32,6 +32,8 @@ export class RollbackPlan {
   readonly changes: ProjectChange[] = []
   /** The risks that the user should accept beforehand. */
   readonly warnings: string[] = []
+  /** The functions that stay, because of `keepsSwitches`. */
+  readonly keptSwitches: string[] = []
   readonly #deps: Deps
   readonly #app: App
   readonly #deploys: readonly DeployRecord[]
@@ -76,11 +78,6 @@ export class RollbackPlan {
   /** Removals come first, so that addresses and volumes can move between functions. */
   get commands(): readonly ObjectCommand[] {
     return [...this.#removals, ...this.#writes]
-  }
-
-  /** The app's functions as the plan leaves them. */
-  get fns(): readonly Fn[] {
-    return [...this.#fns.values()]
   }
 
   #report(action: ProjectChange['action'], names: readonly string[], details: string[]): void {
@@ -134,8 +131,13 @@ export class RollbackPlan {
     } else if (now === undefined)
       this.#report('keep', [name], ['was removed afterwards, and does not come back'])
     else if (this.#keepsSwitches && this.#deps.state.currentVersion(now).number !== after.version)
-      this.#report('keep', [name], ['stays, because its version was changed afterwards'])
+      this.#keepSwitch(name)
     else this.#revertFn(before, after, now)
+  }
+
+  #keepSwitch(name: string): void {
+    this.keptSwitches.push(name)
+    this.#report('keep', [name], ['stays, because its version was changed afterwards'])
   }
 
   /** Secrets that were set by hand wait for the function's next deploy. */
@@ -206,7 +208,6 @@ export class RollbackPlan {
     const finishedAt = before.fn.annotations[finishedMarker]
     if (finishedAt !== undefined && state.rollout(id) === undefined)
       annotations[finishedMarker] = finishedAt
-    this.#fns.set(name, patchedFn(inVersion(now), { annotations }))
     if (switches)
       this.#writes.push({
         type: 'fn.traffic',

@@ -22,6 +22,7 @@ import type { DeployLock } from '../../store/state/kinds/deploy-locks.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import type { ProjectInput } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
+import type { RollbackPlan } from '../deploy-records/rollback-plan.ts'
 import { planFiles, planVolumes } from '../projects/volumes.ts'
 
 type Cluster = Pick<ClusterParts, 'store' | 'state' | 'clock'> & {
@@ -61,15 +62,16 @@ export class WantedFilesControl {
   completeRollback(
     appId: string,
     undone: readonly DeployRecord[],
-    commands: readonly ObjectCommand[],
+    { commands, keptSwitches }: Pick<RollbackPlan, 'commands' | 'keptSwitches'>,
   ): readonly ObjectCommand[] {
     const { state } = this.#cluster
     const saved = undone.map(record => state.filesBeforeDeploy(appId, record))
     const at = saved.findLastIndex(Boolean)
     const former = saved[at]
     if (former === undefined) return commands
+    const reverted = undone.flatMap(one => one.changed).filter(one => !keptSwitches.includes(one))
     const switched = this.#fnsOf(appId)
-      .filter(fn => !runsOnce(fn) && !commands.some(one => 'id' in one && one.id === fn.id))
+      .filter(fn => !runsOnce(fn) && !reverted.includes(fn.name))
       .filter(fn => state.currentVersion(fn).number !== undone[at]?.versions[fn.name])
     const sources = filesAfterRollback(state.wantedFiles(appId), former, switched)
     // A service may go back to a version that it was switched to between two of these deploys.

@@ -99,6 +99,17 @@ test('a rollback between a failed deploy and its repeat keeps its files', async 
   await stack.ok('stop news')
 })
 
+test("an app's rollback has the same files with or without that of a stopped service", async () => {
+  using stack = new SharedFolderStack(fnd, 'paused')
+  await stack.release('one')
+  await stack.ok('stop paused/worker')
+  for (const page of ['two', 'three']) await stack.release(page)
+  await stack.ok('rollback paused/worker --yes')
+  await stack.ok('rollback paused --yes')
+  expect(await stack.sh('web', 'cat /site/page /tmp/loaded')).toBe('twotwo')
+  await stack.ok('stop paused')
+})
+
 test('a job keeps its files during a restart, and an interruption takes them back', async () => {
   using stack = new SharedFolderStack(fnd, 'wiki')
   await stack.release('one')
