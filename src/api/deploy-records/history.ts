@@ -63,6 +63,10 @@ function unservedIn(state: Reads, appId: string): IsUnserved {
       // A repeat makes no new version, but tries that of the failed deploy again.
       if (!hasNewVersion(before, after) && before.servedVersion === before.version) return false
       const next = found.find(one => one.before?.fn.id === after.fn.id)?.before
+      // The user has taken this service back by itself, as the failed deploy has advised.
+      const now = state.fn(after.fn.id)
+      const version = next?.version ?? (now && state.currentVersion(now).number)
+      if (record.hasFailed && version !== undefined && version < after.version) return true
       // The versions of a stopped service have never served either, although their deploys passed.
       const mayHaveFailed = next?.rollout !== undefined || record.hasFailed === true
       if (next)

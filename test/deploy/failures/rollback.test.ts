@@ -276,3 +276,13 @@ test('a deploy warns of a required secret that an unchanged function lacks', asy
   const { code, stderr } = await shop.user.run('deploy')
   expect([code, stderr]).toEqual([0, expect.stringContaining('warning: pay needs KEY')])
 })
+
+test('a failure is undone with its fix, although one service went back between', async () => {
+  using shop = await deployedStack()
+  await shop.fail(stack(shop.app, 4, true))
+  await shop.user.ok(`rollback ${shop.app}/web`)
+  shop.user.write(stack(shop.app, 4))
+  await shop.user.ok('deploy')
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await shop.serves()).toBe('release 3')
+}, 60_000)
