@@ -88,6 +88,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   tls: ['system/tls/', 'recipes/domain'],
   tracing: [],
   uptime: ['cluster/uptime', 'faults/uptime'],
+  'volumes/sync': ['wanted-files', 'compose/mounts', 'compose/layout'],
   volumes: ['volume', 'system/btrfs/', 'system/groups/', 'manual/rescue', 'long/sim'],
   webhook: ['cluster/webhook', 'recipes/alerts'],
   wire: ['upgrade/new-client', 'system/client.'],
