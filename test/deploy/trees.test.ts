@@ -45,6 +45,9 @@ function relay(intercept: (request: Request, body: Uint8Array) => Response | und
   return { options, [Symbol.asyncDispose]: () => server.stop(true) }
 }
 
+/** A deploy reports its attempt before it reads the project. */
+const isAttemptReport = ({ url }: Request) => url.includes('/fnd/v1/deploy-attempts/')
+
 async function imageOf(server: Fnd, { fn_id }: { fn_id: string }): Promise<string> {
   return (await server.api('GET', `/v2/fns/${fn_id}`)).image
 }
@@ -88,7 +91,8 @@ test('a redeploy uploads what changed, and every version survives backup and exp
 test('a file that changes during the upload is named, and the next deploy succeeds', async () => {
   using workspace = workspaceOf({ Procfile: 'web: ./serve', 'app.log': 'before' })
   await using writing = relay(request => {
-    if (request.method === 'POST') workspace.write({ 'site/app.log': 'later!' })
+    if (request.method === 'POST' && !isAttemptReport(request))
+      workspace.write({ 'site/app.log': 'later!' })
     return undefined
   })
   const line = 'deploy site --app changing --no-check'
@@ -101,8 +105,9 @@ test('too large a project, or too old a server, is refused before any upload', a
   truncateSync(join(workspace.dir, 'site/large'), 20e6)
   const methods = new Set<string>()
   let isOld = false
-  await using server = relay(({ method, url }) => {
-    methods.add(method)
+  await using server = relay(request => {
+    const { method, url } = request
+    if (!isAttemptReport(request)) methods.add(method)
     const missing = new Response('', { status: 404, headers: { 'fnd-cluster-version': '5' } })
     return isOld && url.includes('/trees') ? missing : undefined
   })
