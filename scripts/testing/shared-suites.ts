@@ -88,6 +88,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/http'),
   cases('faults/input'),
   cases('faults/meaning'),
+  cases('faults/network'),
   cases('faults/node'),
   cases('faults/offsite'),
   cases('faults/production'),

@@ -5,15 +5,23 @@ import { encodeRequest, openNetlink, request } from './netlink.ts'
 import { encodeAttributes } from './nftables/attributes.ts'
 import { addressBytes, wordBytes } from './nftables/messages.ts'
 
-/** Does `ip route replace local DESTINATION dev lo src SOURCE`. Throws `SyscallError`. */
-export function setLoopbackSource(destination: string, source: string): void {
+export interface Subnet {
+  readonly address: string
+  readonly prefixLength: number
+}
+
+/**
+ * Does `ip route replace local DESTINATION dev lo src SOURCE`. The namespace then receives the
+ * packets to these addresses itself, although no interface has them. Throws `SyscallError`.
+ */
+export function setLocalRoute(destination: Subnet, source: string): void {
   const body = Buffer.concat([
-    // A `struct rtmsg` for a single address.
-    Uint8Array.of(kernel.AF_INET, 32, 0, 0),
+    // A `struct rtmsg`.
+    Uint8Array.of(kernel.AF_INET, destination.prefixLength, 0, 0),
     Uint8Array.of(kernel.RT_TABLE_LOCAL, kernel.RTPROT_STATIC, kernel.RT_SCOPE_HOST),
     Uint8Array.of(kernel.RTN_LOCAL, 0, 0, 0, 0),
     encodeAttributes([
-      [kernel.RTA_DST, addressBytes(destination)],
+      [kernel.RTA_DST, addressBytes(destination.address)],
       [kernel.RTA_OIF, wordBytes(kernel.LOOPBACK_IFINDEX)],
       [kernel.RTA_PREFSRC, addressBytes(source)],
     ]),

@@ -43,10 +43,6 @@ export function sendsProxyHeader(annotations: Annotations, port: PublishedPort):
   return port.protocol === 'tcp' && proxiedPorts.includes(port.target)
 }
 
-export function publishesDns(fn: Pick<Fn, 'annotations'> | undefined): boolean {
-  return publishedPortsOf(fn).some(({ protocol, target }) => protocol === 'udp' && target === 53)
-}
-
 export function isOnlyLocal({ host }: PublishedPort): boolean {
   return host !== undefined && isLoopback(host)
 }

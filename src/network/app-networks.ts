@@ -20,7 +20,6 @@ import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { appNetworkOf } from '../model/app-network.ts'
 import type { Warning } from '../model/health.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../model/private-ports.ts'
-import { publishesDns } from '../model/published-ports.ts'
 import { groupIdOf } from '../model/services/group-names.ts'
 import { tunnelPortsOf } from '../model/tunnel-ports.ts'
 import { isAnyPortInstance, type LazyPorts } from '../ports/lazy-ports.ts'
@@ -82,7 +81,7 @@ export class AppNetworks implements Disposable {
       cluster,
       exec,
       names: this.names,
-      onOutdated: appId => this.#updateSoon([appId]),
+      log,
       onFailure: () => this.#retryLater(),
     })
     cluster.store.routes.follow(({ before, after }) => {
@@ -146,10 +145,12 @@ export class AppNetworks implements Disposable {
     using resources = new DisposableStack()
     resources.use(this.#deps.ports.addContainer(spec, network))
     try {
-      const instanceOf = isAnyPortInstance(spec) ? spec.fnId : undefined
-      const added = resources.use(this.#appOf(spec)?.addContainer(network, instanceOf, spec.fnId))
+      const isServer = spec.purpose === 'instance' || spec.purpose === 'trial'
+      const role = { fnId: spec.fnId, isServer, opensAnyPort: isAnyPortInstance(spec) }
+      const added = resources.use(this.#appOf(spec)?.addContainer(network, role))
       if (added?.whyNoNames) resources.use(this.firewall.addContainerGap('names', added.whyNoNames))
-      else if (added !== undefined) resources.use(this.direct.addContainer(spec, network))
+      else if (added !== undefined)
+        resources.use(this.direct.addContainer(spec, network, added.usesSiblingNetwork))
     } catch (cause) {
       resources.use(this.firewall.addContainerGap('containers', refusalOf(cause)))
     }
@@ -175,7 +176,6 @@ export class AppNetworks implements Disposable {
         if (isOpen) this.direct.addPort(appId, target)
         return isOpen
       },
-      servesDns: (fnId: string) => publishesDns(this.#deps.cluster.store.routes.fnById(fnId)?.fn),
       onEmpty: () => this.#updateSoon([appId]),
       onFailure: () => this.#retryLater(),
     }

@@ -11,6 +11,7 @@ import { SyscallError } from '../linux/errors.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import type { FirewallGaps } from '../model/firewall-gaps.ts'
 import { defaultTtl } from './host-routes.ts'
+import { LoopbackGuard } from './loopback-guard.ts'
 import { type OpenedTable, openTable, refusalOf } from './open-table.ts'
 import { whyNoGate } from './port-gate.ts'
 import { type HostSet, hostTable } from './rulesets.ts'
@@ -30,6 +31,7 @@ type ContainerGap = keyof typeof containerWarnings
 export class Firewall implements Disposable {
   /** The TTL of a packet that the host has forwarded for a machine with the same default TTL. */
   readonly foreignTtl = defaultTtl() - 1
+  readonly loopback = new LoopbackGuard()
   readonly #deps: FirewallDeps
   /** The table, or the reason why this host can have none. */
   #opened: OpenedTable<HostSet> | string | undefined
@@ -94,6 +96,7 @@ export class Firewall implements Disposable {
   [Symbol.dispose](): void {
     if (typeof this.#opened === 'object') this.#opened.table[Symbol.dispose]()
     this.#opened = 'fnd has stopped'
+    this.loopback[Symbol.dispose]()
   }
 
   #open(): OpenedTable<HostSet> | string {

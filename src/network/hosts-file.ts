@@ -31,6 +31,12 @@ export function withNames(text: string, addresses: ReadonlyMap<string, string>):
   return [...others, ...own, ''].join('\n')
 }
 
+/** Returns the addresses that `withNames` has added, by name. */
+export function addedNamesOf(text: string): Map<string, string> {
+  const lines = text.split('\n').filter(line => line.endsWith(mark))
+  return new Map(lines.map(wordsOf).map(([address = '', name = '']) => [name, address]))
+}
+
 export function hasName(text: string, name: string): boolean {
   return text.split('\n').some(line => wordsOf(line.toLowerCase()).includes(name, 1))
 }
@@ -52,7 +58,7 @@ export function writeHostsFile(path: string, text: string): void {
 }
 
 /** Throws `FndError` or a system error. */
-export function updateContainerHosts(path: string, addresses: ReadonlyMap<string, string>): void {
+export function readContainerHosts(path: string): string {
   using opened = new DisposableStack()
   const bytes = Buffer.allocUnsafe(containerBytesMax)
   const length = readSync(opened.adopt(openSync(path, 'r'), closeSync), bytes)
@@ -60,7 +66,12 @@ export function updateContainerHosts(path: string, addresses: ReadonlyMap<string
     const detail = `the /etc/hosts of a container has over ${containerBytesMax / 1024} KiB`
     throw new FndError('private-port-unavailable', { detail })
   }
-  const before = bytes.toString('utf8', 0, length)
+  return bytes.toString('utf8', 0, length)
+}
+
+/** Throws `FndError` or a system error. */
+export function updateContainerHosts(path: string, addresses: ReadonlyMap<string, string>): void {
+  const before = readContainerHosts(path)
   const after = withNames(before, addresses)
   if (after !== before) writeHostsFile(path, after)
 }

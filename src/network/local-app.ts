@@ -5,6 +5,7 @@ import type { ContainerNetwork, NetworkedProcess } from '../exec/network.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
 import type { Table } from '../linux/nftables/table.ts'
+import { ContainerNames, type ContainerRole } from './container-names.ts'
 import { sourceAddressFor } from './host-routes.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
 import { type NamedPort, NamedPorts, type NamedPortsDeps, type ServiceName } from './named-ports.ts'
@@ -22,8 +23,6 @@ export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'isOpen'> {
   readonly hostsFile: string
   readonly onEmpty: () => void
   readonly onFailure: () => void
-  /** A service that publishes a DNS server needs the port of fnd's resolver for itself. */
-  readonly servesDns?: (fnId: string) => boolean
 }
 
 /** What the instances of the app should see. */
@@ -40,11 +39,15 @@ interface LocalContainer {
   readonly network: ContainerNetwork
   readonly table: Table<ContainerSet>
   readonly ports: NamedPorts
-  readonly instanceOf: string | undefined
+  readonly names: ContainerNames
   resolver?: Disposable
   /** The names in the container's hosts file. A retry for one container thus skips the others. */
   written?: readonly ServiceName[] | undefined
 }
+
+export type AddedContainer = Disposable &
+  Pick<OpenedTable<string>, 'whyNoNames'> &
+  Pick<ContainerNames, 'usesSiblingNetwork'>
 
 export class LocalApp implements Disposable {
   /** Why service names do not work for some of the app's instances. The next update tries again. */
@@ -104,20 +107,18 @@ export class LocalApp implements Disposable {
     }
   }
 
-  /** `instanceOf` is the function id of an instance with `any-port`. Throws a system error. */
-  addContainer(
-    network: ContainerNetwork,
-    instanceOf?: string,
-    fnId?: string,
-  ): Disposable & Pick<OpenedTable<string>, 'whyNoNames'> {
+  /** Throws a system error. */
+  addContainer(network: ContainerNetwork, role: ContainerRole = {}): AddedContainer {
     const { foreignTtl } = this.#deps
     const { address } = network
     const host = address && sourceAddressFor(address)
+    const hasResolver = role.opensAnyPort === true
+    const names = new ContainerNames(network, role, this.#view.names)
     const { table, whyNoNames } = network.enter(() =>
-      openTable(redirect => containerTable(host, foreignTtl, redirect)),
+      openTable(redirect => containerTable({ host, foreignTtl, hasResolver }, redirect)),
     )
-    const ports = this.#namedPortsIn(table, run => network.enter(run), fnId)
-    const container: LocalContainer = { network, table, ports, instanceOf }
+    const ports = this.#namedPortsIn(table, run => network.enter(run), role.fnId)
+    const container: LocalContainer = { network, table, ports, names }
     using resources = new DisposableStack()
     this.#containers.add(container)
     resources.defer(() => {
@@ -133,11 +134,12 @@ export class LocalApp implements Disposable {
     }
     this.#updatePeers()
     this.#updateContainerNames(container)
-    if (instanceOf !== undefined && !this.#deps.servesDns?.(instanceOf))
+    if (hasResolver && whyNoNames === undefined)
       container.resolver = network.enter(() =>
-        openResolver(name => this.#addresses(container).get(name)),
+        openResolver(name => names.addressesOf(this.#view.names).get(name)),
       )
-    return Object.assign(resources.move(), { whyNoNames })
+    const { usesSiblingNetwork } = names
+    return Object.assign(resources.move(), { whyNoNames, usesSiblingNetwork })
   }
 
   [Symbol.dispose](): void {
@@ -193,7 +195,8 @@ export class LocalApp implements Disposable {
         names.map(({ host }) => ({ set: 'address_labels', key: [host], value: this.#label })),
       )
       this.#hostPorts?.update(names)
-      writeHostsFile(hostsFile, withNames(hosts, this.#addresses()))
+      const addresses = new Map(names.map(({ name, host }) => [name, host]))
+      writeHostsFile(hostsFile, withNames(hosts, addresses))
       this.#hasHostsFile = true
     })
     this.#attempt(() => this.#hostPorts?.updateGate())
@@ -205,12 +208,12 @@ export class LocalApp implements Disposable {
   }
 
   #writeContainerNames(container: LocalContainer): void {
-    const { network, ports, written } = container
+    const { network, ports, names, written } = container
     if (Bun.deepEquals(written, this.#view.names)) return
     this.#attempt(() => {
       container.written = undefined
-      ports.update(this.#view.names)
-      const addresses = this.#addresses(container)
+      ports.update(names.translate(this.#view.names))
+      const addresses = names.addressesOf(this.#view.names)
       // The daemon's line for the container's own host name stays, because servers bind to it.
       addresses.delete(network.hostName?.toLowerCase() ?? '')
       try {
@@ -221,13 +224,6 @@ export class LocalApp implements Disposable {
         if (!['ENOENT', 'ESRCH'].includes(Object(cause).code)) throw cause
       }
     })
-  }
-
-  /** An instance's own names lead to its container, so that it can bind to them, as with Docker. */
-  #addresses({ instanceOf, network }: Partial<LocalContainer> = {}): Map<string, string> {
-    const addressOf = ({ host, anyPortOf }: ServiceName) =>
-      (anyPortOf !== undefined && anyPortOf === instanceOf && network?.address) || host
-    return new Map(this.#view.names.map(one => [one.name, addressOf(one)]))
   }
 
   /** An instance must also start on a full disk, and one failure must not stop the other steps. */

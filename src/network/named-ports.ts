@@ -16,6 +16,8 @@ export interface NamedPort {
 }
 
 export interface ServiceName extends Pick<NamedPort, 'name' | 'host'> {
+  /** Undefined for a replica group, and for a service that is not stored yet. */
+  readonly fnId?: string | undefined
   /** The ports that are opened in advance. */
   readonly ports: readonly Pick<NamedPort, 'port' | 'protocol'>[]
   /**

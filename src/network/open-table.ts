@@ -1,7 +1,8 @@
-/** Creates a table with the best way to redirect service names that the kernel accepts. */
+/** Creates a table with the best rules that the kernel accepts. */
 import { constants } from 'node:os'
 import { SyscallError } from '../linux/errors.ts'
 import type { TableDefinition } from '../linux/nftables/messages.ts'
+import type { QueueModule } from '../linux/nftables/rules.ts'
 import { Table } from '../linux/nftables/table.ts'
 import type { Redirect } from './rulesets.ts'
 
@@ -29,6 +30,18 @@ export function openTable<SetName extends string>(
     }
   }
   return { table: new Table(definitionOf('none')), whyNoNames }
+}
+
+/** Tries both queue modules, because a kernel may have only one of them. Throws `SyscallError`. */
+export function openQueueingTable<SetName extends string>(
+  definitionOf: (module: QueueModule) => TableDefinition<SetName>,
+): Table<SetName> {
+  try {
+    return new Table(definitionOf('xt_NFQUEUE'))
+  } catch (cause) {
+    if (!isLasting(cause)) throw cause
+    return new Table(definitionOf('nft_queue'))
+  }
 }
 
 /** Says why a table could not be created. Throws the error again unless that reason is lasting. */

@@ -5,8 +5,8 @@
 import { contain } from '../base/faults.ts'
 import type { Address } from '../base/parse/address.ts'
 import { PacketQueue, type QueuedPacket } from '../linux/nftables/queue.ts'
-import { Table } from '../linux/nftables/table.ts'
-import { isLasting } from './open-table.ts'
+import type { Table } from '../linux/nftables/table.ts'
+import { isLasting, openQueueingTable } from './open-table.ts'
 import { gateTable, refusedMark } from './rulesets.ts'
 
 export class PortGate implements Disposable {
@@ -26,7 +26,7 @@ export class PortGate implements Disposable {
     using resources = new DisposableStack()
     const unit = { operation: 'opening the port of a service' }
     const queue = resources.use(new PacketQueue(packet => contain(unit, () => decide(packet))))
-    this.#table = resources.use(openGateTable(queue.number))
+    this.#table = resources.use(openQueueingTable(module => gateTable(queue.number, module)))
     this.#resources = resources.move()
   }
 
@@ -40,16 +40,6 @@ export class PortGate implements Disposable {
 
   [Symbol.dispose](): void {
     this.#resources.dispose()
-  }
-}
-
-/** Tries both queue modules, because a kernel may have only one of them. */
-function openGateTable(queue: number): Table<'gated'> {
-  try {
-    return new Table(gateTable(queue, 'xt_NFQUEUE'))
-  } catch (cause) {
-    if (!isLasting(cause)) throw cause
-    return new Table(gateTable(queue, 'nft_queue'))
   }
 }
 

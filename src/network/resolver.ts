@@ -6,6 +6,7 @@ import { resolve4 } from 'node:dns/promises'
 import { contain } from '../base/faults.ts'
 import { isSystemError } from '../linux/errors.ts'
 import { addressBytes } from '../linux/nftables/messages.ts'
+import { resolverAddress } from './rulesets.ts'
 
 export interface NameSources {
   readonly own: (name: string) => string | undefined
@@ -13,7 +14,7 @@ export interface NameSources {
   readonly outside: (name: string) => Promise<string[]>
 }
 
-const dockerResolver = { hostname: '127.0.0.11', port: 53 }
+const listener = { hostname: resolverAddress.host, port: resolverAddress.listenerPort }
 const headerBytes = 12
 const nameBytesMax = 255
 const typeA = 1
@@ -31,7 +32,7 @@ const recordsMax = 15
 const pendingMax = 64
 const unit = { operation: 'resolving a name for a container' }
 
-/** Binds in the calling thread's network namespace. */
+/** Binds in the calling thread's network namespace, whose table must redirect the queries. */
 export function openResolver(own: NameSources['own']): Disposable {
   let pending = 0
   const data = (socket: Bun.udp.Socket<'buffer'>, query: Buffer, port: number, host: string) =>
@@ -50,9 +51,7 @@ export function openResolver(own: NameSources['own']): Disposable {
   // Errors are ignored: a client that has left causes one, and a process in an adopted container
   // may have bound the port itself.
   const socket = { data, error: () => undefined }
-  const opened = Promise.try(() => Bun.udpSocket({ ...dockerResolver, socket })).catch(
-    ignoreSystemError,
-  )
+  const opened = Promise.try(() => Bun.udpSocket({ ...listener, socket })).catch(ignoreSystemError)
   return { [Symbol.dispose]: () => contain(unit, async () => (await opened)?.close()) }
 }
 

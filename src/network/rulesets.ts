@@ -8,6 +8,7 @@ import * as nft from '../linux/nftables/constants.ts'
 import {
   addressBytes,
   type ChainDefinition,
+  portBytes,
   type TableDefinition,
   wordBytes,
 } from '../linux/nftables/messages.ts'
@@ -26,11 +27,13 @@ import {
   jump,
   type QueueModule,
   type Rule,
+  refuseDatagram,
   resetConnection,
   setFromMap,
   setTo,
   targets,
 } from '../linux/nftables/rules.ts'
+import { loopbackFirstByte, siblingFirstByte } from './name-address.ts'
 
 const nameSets = {
   /** The addresses of service names. */
@@ -77,7 +80,15 @@ export function labelOf(appId: string, what: 'instances' | 'private ports'): num
 const { destination, destinationPort, priority: label, source, sourcePort, uid } = fields
 const [synFlag, ackFlag] = [0x02, 0x10]
 const newConnectionBit = 0x08
-const interfaceKindBytes = 16
+const interfaceNameBytes = 16
+const [loopbackByte, siblingByte] = [
+  Uint8Array.of(loopbackFirstByte),
+  Uint8Array.of(siblingFirstByte),
+]
+
+function interfaceBytes(name: string): Uint8Array {
+  return Buffer.concat([Buffer.from(name)], interfaceNameBytes)
+}
 
 export const isIpv4 = equals(fields.family, Uint8Array.of(nft.NFPROTO_IPV4))
 export const isTcp = equals(fields.protocol, Uint8Array.of(IPPROTO_TCP))
@@ -87,10 +98,9 @@ const isSyn = [
   ...hasBits(fields.tcpFlags, Uint8Array.of(synFlag), Uint8Array.of(synFlag | ackFlag)),
 ]
 const isLabelled = hasBits(label, wordBytes(labelBit))
-const goesToBridge = equals(
-  fields.outputInterfaceKind,
-  Buffer.concat([Buffer.from('bridge')], interfaceKindBytes),
-)
+const goesToBridge = equals(fields.outputInterfaceKind, interfaceBytes('bridge'))
+const goesToSibling = equals(fields.destinationFirstByte, siblingByte)
+const isFromOutside = differs(fields.inputInterface, wordBytes(LOOPBACK_IFINDEX))
 const labelByAddress = setFromMap(targets.priority, 'address_labels', destination)
 
 /** Connection tracking and NAT run between the hooks `earlyOutput` and `lateOutput`. */
@@ -130,6 +140,34 @@ function redirectRules(redirect: Redirect): RedirectRules {
       refuseOtherPorts,
     ],
     responses: [[isTcpOnIpv4, setFromMap(targets.sourcePort, 'from_listener', source, sourcePort)]],
+    chains: {},
+  }
+}
+
+/**
+ * Clients ask Docker's DNS server at `port`. fnd listens on `listenerPort`, which no protocol has,
+ * so that a service can bind port 53 on all addresses.
+ */
+export const resolverAddress = { host: '127.0.0.11', port: 53, listenerPort: 12 }
+
+/** On a network that has Docker's own resolver, its NAT comes first and keeps the queries. */
+function resolverRules(redirect: Redirect): RedirectRules {
+  const host = addressBytes(resolverAddress.host)
+  const [port, listenerPort] = [
+    portBytes(resolverAddress.port),
+    portBytes(resolverAddress.listenerPort),
+  ]
+  const isQuery = [isIpv4, isUdp, equals(destination, host), equals(destinationPort, port)]
+  if (redirect === 'none') return { requests: [], responses: [], chains: {} }
+  if (redirect === 'nat') {
+    const rules = [[...isQuery, setTo(targets.natDestinationPort, listenerPort)]]
+    const hook = { ...natOutput, priority: natOutput.priority + 10 }
+    return { requests: [], responses: [], chains: { nat_resolver: { hook, rules } } }
+  }
+  const isResponse = [isIpv4, isUdp, equals(source, host), equals(sourcePort, listenerPort)]
+  return {
+    requests: [[...isQuery, setTo(targets.udpDestinationPort, listenerPort)]],
+    responses: [[...isResponse, setTo(targets.udpSourcePort, port)]],
     chains: {},
   }
 }
@@ -219,33 +257,73 @@ export function hostTable(
   return { name, isOwned: true, sets: hostSets, chains }
 }
 
-/** Names have loopback addresses, so other packets need not pay for the lookups in the sets. */
-function skipUnlessLoopback(firstByte: Field): Rule {
-  return [isIpv4, differs(firstByte, Uint8Array.of(127)), accept]
+/**
+ * Drops the packets that arrive for a loopback address, as the kernel does unless `route_localnet`
+ * is set. The chain runs before NAT, so the operator can still forward a port to loopback.
+ */
+export function loopbackTable(name: string): TableDefinition<never> {
+  const goesToLoopback = equals(fields.destinationFirstByte, loopbackByte)
+  // With WSL's mirrored networking, the machine's own connections arrive on this interface.
+  const isNotMirrored = differs(fields.inputInterfaceName, interfaceBytes('loopback0'))
+  const prerouting: ChainDefinition = {
+    hook: { number: nft.NF_INET_PRE_ROUTING, priority: -350 },
+    rules: [[isFromOutside, isIpv4, goesToLoopback, isNotMirrored, drop]],
+  }
+  return { name, isOwned: true, sets: {}, chains: { prerouting } }
 }
 
-/** `host` is the address from which the host reaches the container, if it has a route. */
+/** Packets without the address of a name need not pay for the lookups in the sets. */
+function skipUnlessName(firstByte: Field): Rule {
+  return [isIpv4, differs(firstByte, loopbackByte), differs(firstByte, siblingByte), accept]
+}
+
+export interface ContainerRules {
+  /** The address from which the host reaches the container, if it has a route. */
+  readonly host: string | undefined
+  readonly foreignTtl: number
+  readonly hasResolver: boolean
+}
+
 export function containerTable(
-  host: string | undefined,
-  foreignTtl: number,
+  { host, foreignTtl, hasResolver }: ContainerRules,
   redirect: Redirect,
 ): TableDefinition<ContainerSet> {
   const names = redirectRules(redirect)
+  const resolver = resolverRules(hasResolver ? redirect : 'none')
+  const requests = [
+    skipUnlessName(fields.destinationFirstByte),
+    ...names.requests,
+    // The container's own servers would respond at the addresses that no name has.
+    [isIpv4, isSyn, goesToSibling, resetConnection],
+    ...resolver.requests,
+  ]
+  const responses = [
+    skipUnlessName(fields.sourceFirstByte),
+    ...names.responses,
+    ...resolver.responses,
+  ]
   // Connection tracking must see the port that the client uses, because a direct connection keeps
   // its entry there when fnd restarts and listens on other ports.
-  const requests = [skipUnlessLoopback(fields.destinationFirstByte), ...names.requests]
-  const responses = [skipUnlessLoopback(fields.sourceFirstByte), ...names.responses]
   const [early, late] = redirect === 'rewrite' ? [responses, requests] : [requests, responses]
   const isLocalTtl = differs(fields.ttl, Uint8Array.of(foreignTtl))
   const chains: TableDefinition['chains'] = {
     ...names.chains,
+    ...resolver.chains,
     early_output: { hook: earlyOutput, rules: early },
     late_output: { hook: lateOutput, rules: late },
     input: {
       hook: { number: nft.NF_INET_LOCAL_IN, priority: 0 },
       rules: [
+        [isIpv4, goesToSibling, jump('to_sibling')],
         [isSyn, jump('check_sender')],
         [isUdp, hasBits(fields.connectionState, wordBytes(newConnectionBit)), jump('check_sender')],
+      ],
+    },
+    // UDP is not relayed, and the container must not receive what it has sent to another service.
+    to_sibling: {
+      rules: [
+        [isFromOutside, drop],
+        [isUdp, refuseDatagram],
       ],
     },
     check_sender: {

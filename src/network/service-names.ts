@@ -24,7 +24,7 @@ const waitMsMax = 2000
 /** Announced names expire, in case their deploy fails. Each request of a deploy renews them. */
 const announcedMsMax = 3_600_000
 
-type Ports = Pick<ServiceName, 'ports' | 'anyPortOf'>
+type Ports = Pick<ServiceName, 'fnId' | 'ports' | 'anyPortOf'>
 
 const balancedPort = { port: httpPort, protocol: 'http' } as const
 
@@ -176,7 +176,8 @@ export class ServiceNames {
 
   #portsByName(appId: string): Map<string, Ports> {
     const ports = new Map<string, Ports>()
-    for (const [name, route] of this.servicesOf(appId)) ports.set(name, portsOf(route))
+    for (const [name, route] of this.servicesOf(appId))
+      ports.set(name, { fnId: route.fn.id, ...portsOf(route) })
     for (const group of this.groupsOf(appId)) ports.set(group.name, portsOfGroup(group))
     const planned = [...this.#planned].flatMap(one => (one.appId === appId ? one.names : []))
     for (const name of planned) if (!ports.has(name)) ports.set(name, { ports: [balancedPort] })

@@ -21,6 +21,8 @@ export function openNetworks({ accessLog, serviceHandler, ...deps }: NetworksDep
         ...connectionOptionsOf(deps.config),
         hostname,
         port: 0,
+        // Apps recognise a sibling's request by this address, whatever the caller runs in.
+        clientAddress: '127.0.0.1',
         handle,
       })
       return { port: server.port, [Symbol.dispose]: () => void server.stop(true) }

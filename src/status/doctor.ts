@@ -12,6 +12,7 @@ import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
 import { describeAllGaps, type FirewallGaps } from '../model/firewall-gaps.ts'
 import type { DirectPathReport } from '../network/direct/direct-paths.ts'
+import type { LoopbackGap } from '../network/loopback-guard.ts'
 
 const memoryMbMin = 256
 /** The bit of CAP_LEASE; see capabilities(7). */
@@ -73,6 +74,17 @@ function firewallHint({ node, containers }: FirewallGaps): string {
   return 'on the host, run modprobe -a nft_nat nft_chain_nat, and then restart fnd'
 }
 
+/** Empty unless other machines can reach this host's loopback addresses. */
+export function loopbackChecks(gap: LoopbackGap | undefined): Check[] {
+  if (gap === undefined) return []
+  const settings = gap.interfaces.map(name => `net/ipv4/conf/${name}/route_localnet=0`)
+  const note =
+    `route_localnet is set for ${gap.interfaces.join(', ')}, so machines on the same link reach ` +
+    `private ports and all else that listens on loopback (${gap.reason})`
+  const hint = `run fnd as root, whose firewall drops such packets, or run sysctl -w ${settings.join(' ')}`
+  return [{ name: 'loopback', status: 'warn', note, hint }]
+}
+
 /** Empty unless a container on this node has a server that qualifies for the direct path. */
 export function directPathChecks({ isInUse, whyRelayed }: DirectPathReport): Check[] {
   const name = 'direct path'
@@ -85,8 +97,9 @@ export function directPathChecks({ isInUse, whyRelayed }: DirectPathReport): Che
     `ends them when it restarts (${whyRelayed.detail})`
   const remedy = whyRelayed.isRefused
     ? 'use a kernel with CONFIG_INET_DIAG_DESTROY, and run modprobe -a nft_nat nft_chain_nat tcp_diag'
-    : "use one Docker network, and let Docker's icc and the host's FORWARD chain pass its traffic"
-  return [{ name, status: 'warn', note, hint: `${remedy}; fnd tries again every minute` }]
+    : "use one Docker network, and let Docker's icc and the FORWARD chain of the host's firewall " +
+      'pass its traffic'
+  return [{ name, status: 'warn', note, hint: `${remedy}; fnd keeps trying` }]
 }
 
 /** One check for each measure of the process driver, with a remedy for the weak ones. */

@@ -9,6 +9,12 @@ import {
   directSocketsOf,
   withoutPeerIn,
 } from '../../src/network/direct/connections.ts'
+import {
+  expiryOf,
+  lastingObstacleOf,
+  resultOf,
+  type TrialResult,
+} from '../../src/network/direct/trial-results.ts'
 
 const service = { hasVolume: true, failsOver: false }
 const instance = { isContainer: true, isClientItself: false, isReachable: true }
@@ -26,6 +32,34 @@ test.each<[string, Path, Partial<PathFacts>]>([
   ['a path that has failed its trial', 'relay', { ready: [{ ...instance, isReachable: false }] }],
 ])('%s: %s', (_, path, facts) => {
   expect(choosePath({ service, ready: [instance], ...facts })).toBe(path)
+})
+
+const blocked = { isRefused: false, detail: 'blocked' }
+/** Returns the result after trials that have passed (`+`) or failed (`-`). */
+const after = (trials: string): TrialResult =>
+  [...trials].reduce<TrialResult | undefined>(
+    (previous, one) => resultOf(previous, one === '+' ? undefined : blocked),
+    undefined,
+  ) ?? expect.unreachable()
+
+test.each<[string, string, boolean]>([
+  ['+', 'hold', false],
+  ['-', 'repeat', false],
+  ['---', 'repeat', false],
+  ['----', 'hold', true],
+  ['+-', 'repeat', true],
+  ['+----', 'hold', true],
+  ['----+', 'hold', false],
+  ['----+-', 'repeat', true],
+])('after the trials %s, the next is by %s, and reporting is %p', (trials, action, isReported) => {
+  expect<string>(expiryOf(after(trials), true).action).toBe(action)
+  expect(lastingObstacleOf(after(trials)) !== undefined).toBe(isReported)
+})
+
+test('no result counts for a minute, also if no connection can wait for a trial', () => {
+  for (const canHold of [true, false])
+    expect(expiryOf(after('+'), canHold).afterMs).toBeLessThan(60_000)
+  expect(expiryOf(after('+'), false).action).toBe('repeat')
 })
 
 const [synSent, closeWait] = [2, 8]
@@ -53,7 +87,7 @@ test("a server's direct connections are those that it has accepted from a client
 test("a client's orphans are neither relayed, nor waiting, nor known to a server", () => {
   const served = socket('10.0.0.2:40000', '127.1.1.1:5432')
   const orphans = [
-    socket('10.0.0.2:40001', '127.1.1.1:5432'),
+    socket('10.0.0.2:40001', '247.1.1.1:5432'),
     socket('10.0.0.2:40002', '127.1.1.1:5432', TCP_FIN_WAIT2),
   ]
   const others = [

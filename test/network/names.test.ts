@@ -7,7 +7,7 @@ import { UidRange } from '../../src/exec/process/uids.ts'
 import { namesHost, serviceNameOf } from '../../src/model/services/names.ts'
 import { stopGroupsOf } from '../../src/model/services/order.ts'
 import { hasName, updateContainerHosts, withNames } from '../../src/network/hosts-file.ts'
-import { nameAddressOf } from '../../src/network/name-address.ts'
+import { hasLoopbackSiblings, nameAddressOf } from '../../src/network/name-address.ts'
 import { TakenNames } from '../../src/network/taken-names.ts'
 
 function scratch() {
@@ -101,4 +101,13 @@ test('no two volumes have the same uid, by which the firewall knows their apps',
   const first = all()
   expect(new Set(first).size).toBe(500)
   expect(all()).toEqual(first)
+})
+
+test.each<[string, Record<string, string>, boolean]>([
+  ['a new container', {}, false],
+  ['one of an earlier release', { db: '127.1.1.1', web: '172.17.0.2' }, true],
+  ['one that knows only its own name', { web: '127.2.2.2' }, false],
+  ['one whose alias has passed to another service', { db: '247.1.1.1', old: '127.3.3.3' }, false],
+])('whether the other services keep loopback addresses in %s', (_, given, keeps) => {
+  expect(hasLoopbackSiblings(new Map(Object.entries(given)), ['web'])).toBe(keeps)
 })

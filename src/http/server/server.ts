@@ -24,6 +24,8 @@ interface PortOptions {
   readonly isProxy?: ((address: string) => boolean) | undefined
   /** Called when a proxy's connection is dropped because it has no valid PROXY header. */
   readonly onBadProxyHeader?: (address: string) => void
+  /** The address that all clients of this port are taken to have. */
+  readonly clientAddress?: string
   readonly tls?: TlsTerminator
   readonly responses?: OpenResponses
 }
@@ -124,7 +126,7 @@ function openPort(server: ServerContext, options: PortOptions, proxied: Proxied 
   }
   const socket = TcpTransport.handlers((transport, peer) => {
     if (isProxy?.(peer)) proxied?.readProxyHeader(transport, peer, serve, onBadProxyHeader)
-    else serve(transport, peer)
+    else serve(transport, options.clientAddress ?? peer)
   }, server.onError)
   // Bun's types lack `fd`, both as an option and as a property.
   const address = { hostname, port, ...(fd === undefined ? {} : { fd }) }

@@ -15,7 +15,7 @@ export function wordBytes(value: Scalar): Uint8Array {
   return new Uint8Array(Uint32Array.of(Number(value)).buffer)
 }
 
-function portBytes(port: Scalar): Uint8Array {
+export function portBytes(port: Scalar): Uint8Array {
   return Uint8Array.of(Number(port) >> 8, Number(port))
 }
 

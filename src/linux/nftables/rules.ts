@@ -26,6 +26,7 @@ function meta(key: number): Field {
 const headers = {
   ip: { base: nft.NFT_PAYLOAD_NETWORK_HEADER, checksumAt: 10 },
   tcp: { base: nft.NFT_PAYLOAD_TRANSPORT_HEADER, checksumAt: 16 },
+  udp: { base: nft.NFT_PAYLOAD_TRANSPORT_HEADER, checksumAt: 6 },
 }
 
 function payload(header: keyof typeof headers, at: number, bytes: number, ...more: Attribute[]) {
@@ -54,7 +55,7 @@ function headerTarget(header: keyof typeof headers, at: number): Expression {
   )
 }
 
-/** The addresses and the TTL are those of IPv4. */
+/** The addresses and the TTL are those of IPv4. The ports are those of TCP and of UDP. */
 export const fields = {
   family: meta(nft.NFT_META_NFPROTO),
   protocol: meta(nft.NFT_META_L4PROTO),
@@ -62,6 +63,7 @@ export const fields = {
   mark: meta(nft.NFT_META_MARK),
   uid: meta(nft.NFT_META_SKUID),
   inputInterface: meta(nft.NFT_META_IIF),
+  inputInterfaceName: meta(nft.NFT_META_IIFNAME),
   outputInterfaceKind: meta(nft.NFT_META_OIFKIND),
   ttl: headerField('ip', 8, 1),
   source: headerField('ip', 12, 4),
@@ -85,6 +87,8 @@ export const targets = {
   ttlAndProtocol: headerTarget('ip', 8),
   sourcePort: headerTarget('tcp', 0),
   destinationPort: headerTarget('tcp', 2),
+  udpSourcePort: headerTarget('udp', 0),
+  udpDestinationPort: headerTarget('udp', 2),
   /** For a whole IPv4 connection, in a chain of the type `nat`. */
   natDestinationPort: expression(
     'nat',
@@ -201,4 +205,12 @@ export const accept: Statement = verdict(nft.NF_ACCEPT)
 export const drop: Statement = verdict(nft.NF_DROP)
 export const resetConnection: Statement = [
   expression('reject', [nft.NFTA_REJECT_TYPE, nft.NFT_REJECT_TCP_RST]),
+]
+/** The sender learns what it would from a closed UDP port. */
+export const refuseDatagram: Statement = [
+  expression(
+    'reject',
+    [nft.NFTA_REJECT_TYPE, nft.NFT_REJECT_ICMPX_UNREACH],
+    [nft.NFTA_REJECT_ICMP_CODE, Uint8Array.of(nft.NFT_REJECT_ICMPX_PORT_UNREACH)],
+  ),
 ]

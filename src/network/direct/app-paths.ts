@@ -6,20 +6,34 @@ import { assert } from '../../base/errors.ts'
 import type { Address } from '../../base/parse/address.ts'
 import type { TimerClock } from '../../base/time/clock.ts'
 import type { ContainerNetwork } from '../../exec/network.ts'
+import { siblingAddressOf } from '../name-address.ts'
 import { isLasting } from '../open-table.ts'
 import { choosePath, type Path, type PathFacts } from './choice.ts'
 import { PathEnd, type Redirection } from './path-end.ts'
 import { tryPath } from './trial.ts'
+import {
+  expiryOf,
+  lastingObstacleOf,
+  type Obstacle,
+  resultOf,
+  type TrialResult,
+  trialWaitMsOf,
+} from './trial-results.ts'
 
 export interface AppContainer {
   readonly fnId: string
   readonly address: string
   readonly network: ContainerNetwork
+  /** False if the names of other services have loopback addresses in the container. */
+  readonly usesSiblingNetwork: boolean
 }
 
-/** A loopback address that leads to a service. */
+/** An address that leads to a service. */
 export interface Destination extends Pick<PathFacts, 'service'> {
+  /** The address on the host's loopback. */
   readonly host: string
+  /** False for the address of a private port, which is the same in every container. */
+  readonly isName: boolean
   /** Each port that clients use, with the port on which the server listens for it. */
   readonly ports: readonly { readonly from: number; readonly to: number }[]
   /** The ready instances on this node. Undefined stands for one without a known container. */
@@ -28,36 +42,27 @@ export interface Destination extends Pick<PathFacts, 'service'> {
 
 export interface AppPathsDeps {
   readonly clock: TimerClock
-  /** Asks for another `update`. */
+  /** Calls `update` before it returns. */
   readonly onOutdated: () => void
-}
-
-export interface Obstacle {
-  /** True if the kernel has refused a request, and false if packets do not get through. */
-  readonly isRefused: boolean
-  readonly detail: string
+  /** A path that has worked has failed its trial. */
+  readonly onLost: (obstacle: Obstacle) => void
 }
 
 interface Trial {
-  /** Undefined if the path works. */
-  readonly whyNot: Obstacle | undefined
-  /** How many trials have failed before this one. */
-  readonly round: number
-  isDue: boolean
-  cancelRepeat?: () => void
+  readonly result: TrialResult
+  /** The next update repeats a `due` trial. An `expired` one is due at the next new connection. */
+  state: 'valid' | 'expired' | 'due'
+  readonly cancelExpiry: () => void
 }
 
 interface Client {
   end?: PathEnd
   isRedirected: boolean
+  isHeld: boolean
   /** By server. */
   readonly trials: Map<AppContainer, Trial>
 }
 
-/** The link of a new container can take a second to come up. After that, a failure is reported. */
-const retriesMs = [20, 200, 1500]
-/** A failed trial is repeated this often, because the operator may have removed the cause. */
-const repeatMs = 60_000
 const unreachable: Obstacle = { isRefused: false, detail: 'containers do not reach each other' }
 
 export class AppPaths implements Disposable {
@@ -76,23 +81,28 @@ export class AppPaths implements Disposable {
     return this.#clients.values().some(({ isRedirected }) => isRedirected)
   }
 
+  get hasRules(): boolean {
+    return this.isInUse || this.#clients.values().some(({ isHeld }) => isHeld)
+  }
+
   /** Why a client uses the relay although its server would qualify. */
   get whyRelayed(): Obstacle | undefined {
-    const trials = this.#clients.values().flatMap(({ trials }) => trials.values())
-    return trials.find(({ whyNot, round }) => whyNot && round >= retriesMs.length)?.whyNot
+    return this.#allTrials()
+      .map(({ result }) => lastingObstacleOf(result))
+      .find(Boolean)
   }
 
   add(container: AppContainer): void {
-    this.#clients.set(container, { isRedirected: false, trials: new Map() })
+    this.#clients.set(container, { isRedirected: false, isHeld: false, trials: new Map() })
   }
 
   remove(container: AppContainer): void {
     const client = this.#clients.get(container)
     client?.end?.[Symbol.dispose]()
-    for (const trial of client?.trials.values() ?? []) trial.cancelRepeat?.()
+    for (const trial of client?.trials.values() ?? []) trial.cancelExpiry()
     this.#clients.delete(container)
     for (const { trials } of this.#clients.values()) {
-      trials.get(container)?.cancelRepeat?.()
+      trials.get(container)?.cancelExpiry()
       trials.delete(container)
     }
   }
@@ -103,7 +113,18 @@ export class AppPaths implements Disposable {
       const redirections = destinations.flatMap(one => this.#redirectionsOf(container, one))
       client.end?.redirect(this, redirections)
       client.isRedirected = redirections.length > 0
+      const held = destinations
+        .filter(({ ready: [server] }) => server && client.trials.get(server)?.state === 'expired')
+        .map(one => hostIn(container, one))
+      client.end?.hold(held)
+      client.isHeld = held.length > 0
     }
+  }
+
+  /** Tries every path again, so that `whyRelayed` tells the present state. */
+  repeatTrials(): void {
+    for (const trial of this.#allTrials()) trial.state = 'due'
+    this.#deps.onOutdated()
   }
 
   /** Removes the rules. Connections that are already open keep working. */
@@ -112,7 +133,8 @@ export class AppPaths implements Disposable {
   }
 
   #redirectionsOf(client: AppContainer, destination: Destination): Redirection[] {
-    const { host, ports, ready } = destination
+    const { ports, ready } = destination
+    const host = hostIn(client, destination)
     const [server] = ready
     const path = this.#choose(client, destination)
     if (path === 'relay') return []
@@ -133,27 +155,33 @@ export class AppPaths implements Disposable {
       return {
         isContainer: server !== undefined,
         isClientItself: server === client,
-        isReachable: trial === undefined || trial.isDue ? undefined : trial.whyNot === undefined,
+        isReachable:
+          trial === undefined || trial.state === 'due' ? undefined : trial.result.failures === 0,
       }
     })
     return choosePath({ service, ready: instances })
   }
 
   #try(client: AppContainer, server: AppContainer): void {
-    const { trials } = this.#clientOf(client)
-    const round = (trials.get(server)?.round ?? -1) + 1
-    const trial: Trial = { whyNot: this.#findObstacle(client, server), round, isDue: false }
-    trials.set(server, trial)
-    if (trial.whyNot === undefined) return
-    trial.cancelRepeat = this.#deps.clock.after(retriesMs[round] ?? repeatMs, () => {
-      trial.isDue = true
-      this.#deps.onOutdated()
-    })
+    const { clock, onOutdated, onLost } = this.#deps
+    const state = this.#clientOf(client)
+    const previous = state.trials.get(server)
+    const whyNot = this.#findObstacle(client, server, trialWaitMsOf(previous?.result))
+    const result = resultOf(previous?.result, whyNot)
+    const { afterMs, action } = expiryOf(result, state.end?.canHold === true)
+    const expire = (): void => {
+      trial.state = action === 'hold' ? 'expired' : 'due'
+      onOutdated()
+    }
+    const trial: Trial = { result, state: 'valid', cancelExpiry: clock.after(afterMs, expire) }
+    previous?.cancelExpiry()
+    state.trials.set(server, trial)
+    if (whyNot !== undefined && previous?.result.failures === 0) onLost(whyNot)
   }
 
-  #findObstacle(client: AppContainer, server: AppContainer): Obstacle | undefined {
+  #findObstacle(client: AppContainer, server: AppContainer, waitMs: number): Obstacle | undefined {
     try {
-      return tryPath(this.#endOf(client), this.#endOf(server)) ? undefined : unreachable
+      return tryPath(this.#endOf(client), this.#endOf(server), waitMs) ? undefined : unreachable
     } catch (cause) {
       if (!isLasting(cause)) throw cause
       return { isRefused: true, detail: `the kernel refuses the direct path; ${cause.message}` }
@@ -162,8 +190,19 @@ export class AppPaths implements Disposable {
 
   #endOf(container: AppContainer): PathEnd {
     const client = this.#clientOf(container)
-    client.end ??= new PathEnd(container.network, container.address)
+    client.end ??= new PathEnd(container.network, container.address, () => this.#onHeld(client))
     return client.end
+  }
+
+  #onHeld({ trials }: Client): void {
+    const expired = [...trials.values()].filter(({ state }) => state === 'expired')
+    for (const trial of expired) trial.state = 'due'
+    // The connections that have waited together need only one trial.
+    if (expired.length > 0) this.#deps.onOutdated()
+  }
+
+  #allTrials(): Trial[] {
+    return [...this.#clients.values()].flatMap(({ trials }) => [...trials.values()])
   }
 
   #clientOf(container: AppContainer): Client {
@@ -171,4 +210,8 @@ export class AppPaths implements Disposable {
     assert(client !== undefined, 'only containers that have been added get a path')
     return client
   }
+}
+
+function hostIn({ usesSiblingNetwork }: AppContainer, { host, isName }: Destination): string {
+  return isName && usesSiblingNetwork ? siblingAddressOf(host) : host
 }

@@ -2,9 +2,12 @@
 import { formatAddress } from '../../base/parse/address.ts'
 import { TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_FIN_WAIT2, TCP_LISTEN } from '../../linux/constants.ts'
 import type { TcpSocket } from '../../linux/tcp-sockets.ts'
+import { isLoopbackAddress, isSiblingAddress } from '../name-address.ts'
 
 /** In the other states, a socket has got its peer's FIN, or may be waiting for a port to open. */
 const receivingStates = [TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_FIN_WAIT2]
+
+const isNameAddress = (host: string): boolean => isLoopbackAddress(host) || isSiblingAddress(host)
 
 /** Returns the sockets of a server on which it still receives from one of these addresses. */
 export function acceptedFrom(
@@ -22,7 +25,7 @@ export function acceptedFrom(
 export function directSocketsOf(sockets: readonly TcpSocket[], address: string): TcpSocket[] {
   const routed = sockets.filter(
     ({ state, local, remote }) =>
-      receivingStates.includes(state) && local.host === address && remote.host.startsWith('127.'),
+      receivingStates.includes(state) && local.host === address && isNameAddress(remote.host),
   )
   // The relay's end of a connection is in the client's own network, on another port of the name.
   const relayed = new Set(sockets.map(one => `${formatAddress(one.remote)} ${one.local.host}`))

@@ -6,6 +6,7 @@
  * relay would do for a connection whose server stops.
  */
 import { contain } from '../../base/faults.ts'
+import type { Logger } from '../../base/log.ts'
 import { sleep } from '../../base/time/wait.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../../exec/driver.ts'
@@ -18,15 +19,15 @@ import { movesWhenNodeIsAway } from '../../model/services/stateful.ts'
 import { mountsVolume } from '../../model/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { ServiceNames } from '../service-names.ts'
-import { type AppContainer, AppPaths, type Destination, type Obstacle } from './app-paths.ts'
+import { type AppContainer, AppPaths, type Destination } from './app-paths.ts'
 import { OpenConnections } from './open-connections.ts'
+import type { Obstacle } from './trial-results.ts'
 
 export interface DirectPathsDeps {
   readonly cluster: ClusterParts
   readonly exec: ExecParts
   readonly names: Pick<ServiceNames, 'namesOf' | 'servicesOf'>
-  /** Asks for another `update` of an app. */
-  readonly onOutdated: (appId: string) => void
+  readonly log: Pick<Logger, 'warn'>
   /** Asks for a later `update` of all apps. */
   readonly onFailure: () => void
 }
@@ -82,12 +83,16 @@ export class DirectPaths implements Disposable {
   }
 
   /** Must be called after the container has got its firewall and its names. */
-  addContainer(spec: StartSpec, network: ContainerNetwork): Disposable | undefined {
+  addContainer(
+    spec: StartSpec,
+    network: ContainerNetwork,
+    usesSiblingNetwork: boolean,
+  ): Disposable | undefined {
     const { appId, fnId, purpose } = spec
     if (spec.progress) this.#adoptions.delete(spec.progress)
     if (network.address === undefined) return undefined
-    const container: AppContainer = { fnId, network, address: network.address }
-    const app = this.#apps.get(appId) ?? this.#addApp(appId)
+    const container: AppContainer = { fnId, network, address: network.address, usesSiblingNetwork }
+    const app = this.#apps.get(appId) ?? this.#addApp(spec)
     app.paths.add(container)
     if (purpose === 'instance' && mayServe(spec))
       app.servers.set(container, { spec, usedPorts: new Set(), hasBeenReady: false })
@@ -108,7 +113,7 @@ export class DirectPaths implements Disposable {
 
   update(appId: string): void {
     const app = this.#apps.get(appId)
-    if (app === undefined || (app.servers.size === 0 && !app.paths.isInUse)) return
+    if (app === undefined || (app.servers.size === 0 && !app.paths.hasRules)) return
     try {
       app.paths.update(this.#destinationsOf(appId, app))
     } catch (cause) {
@@ -130,8 +135,10 @@ export class DirectPaths implements Disposable {
     )
   }
 
+  /** Tries every path first, because an idle one may have stopped working long ago. */
   report(): DirectPathReport {
     const all = Array.from(this.#apps.values(), ({ paths }) => paths)
+    for (const paths of all) paths.repeatTrials()
     return {
       isInUse: all.some(({ isInUse }) => isInUse),
       whyRelayed: all.map(({ whyRelayed }) => whyRelayed).find(Boolean),
@@ -144,9 +151,17 @@ export class DirectPaths implements Disposable {
     this.#apps.clear()
   }
 
-  #addApp(appId: string): App {
-    const { cluster, onOutdated } = this.#deps
-    const paths = new AppPaths({ clock: cluster.clock, onOutdated: () => onOutdated(appId) })
+  #addApp({ appId, appName }: FnSpec): App {
+    const { cluster, log } = this.#deps
+    const paths = new AppPaths({
+      clock: cluster.clock,
+      onOutdated: () => contain(unit, () => this.update(appId)),
+      onLost: ({ detail }) =>
+        log.warn(
+          { app: appName, detail },
+          'the direct path has stopped working, so new connections are relayed; see fnd doctor',
+        ),
+    })
     const connections = new OpenConnections(() => paths.containers)
     const app: App = { id: appId, paths, connections, servers: new Map() }
     this.#apps.set(appId, app)
@@ -198,12 +213,12 @@ export class DirectPaths implements Disposable {
         ...((one && app.servers.get(one))?.usedPorts ?? []),
       ])
       const all = [...new Set([...declared, ...used])]
-      return { ...target, host, ports: all.map(port => ({ from: port, to: port })) }
+      return { ...target, host, isName: true, ports: all.map(port => ({ from: port, to: port })) }
     })
     const addressed = cluster.store.routes.fnsOfApp(appId).flatMap(route =>
       tcpPortsOfRoute(route).map((to): Destination => {
         const { host, port } = privateAddressOf(appId, { fnName: route.fn.name, port: to })
-        return { ...this.#targetOf(app, route), host, ports: [{ from: port, to }] }
+        return { ...this.#targetOf(app, route), host, isName: false, ports: [{ from: port, to }] }
       }),
     )
     return [...named, ...addressed]

@@ -5,10 +5,13 @@ import type { Address } from '../../base/parse/address.ts'
 import type { ContainerNetwork } from '../../exec/network.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import type { Element } from '../../linux/nftables/messages.ts'
+import { PacketQueue, type QueuedPacket } from '../../linux/nftables/queue.ts'
+import { enqueue } from '../../linux/nftables/rules.ts'
 import { Table } from '../../linux/nftables/table.ts'
-import { setLoopbackSource } from '../../linux/routes.ts'
+import { setLocalRoute } from '../../linux/routes.ts'
 import { sourceAddressFor } from '../host-routes.ts'
-import { type DirectSet, directTable, lastingTable } from './rules.ts'
+import { isLasting, openQueueingTable } from '../open-table.ts'
+import { type DirectSet, directTable, lastingTable, releasedMark } from './rules.ts'
 
 export interface Redirection {
   /** The address that the client connects to. */
@@ -25,19 +28,25 @@ const liberalTracking = '/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal'
 export class PathEnd implements Disposable {
   readonly address: string
   readonly network: ContainerNetwork
+  /** False on a kernel without packet queues, where `hold` has no effect. */
+  readonly canHold: boolean
   readonly #table: Table<DirectSet>
   readonly #resources: DisposableStack
   /** By the port on which the server listens. */
   readonly #entries = new Map<number, Address>()
   readonly #routed = new Set<string>()
 
-  constructor(network: ContainerNetwork, address: string) {
+  /** `onHeld` is called while a new connection waits. The rules that it leaves apply to that one. */
+  constructor(network: ContainerNetwork, address: string, onHeld: () => void) {
     this.network = network
     this.address = address
     const host = sourceAddressFor(address)
     using resources = new DisposableStack()
     resources.use(network.enter(() => new Table(lastingTable)))
-    this.#table = resources.use(network.enter(() => new Table(directTable(address, host))))
+    const holding = network.enter(() => openHoldingTable(address, host, onHeld, resources))
+    this.canHold = holding !== undefined
+    this.#table =
+      holding ?? resources.use(network.enter(() => new Table(directTable(address, host))))
     network.enter(trackLiberally)
     this.#resources = resources.move()
   }
@@ -62,10 +71,10 @@ export class PathEnd implements Disposable {
     this.#entries.delete(port)
   }
 
-  /** Makes the container connect to a loopback address from its own address, from now on. */
+  /** Makes the container connect to the address of a name from its own address, from now on. */
   route(host: string): void {
     if (this.#routed.has(host)) return
-    this.network.enter(() => setLoopbackSource(host, this.address))
+    this.network.enter(() => setLocalRoute({ address: host, prefixLength: 32 }, this.address))
     this.#routed.add(host)
   }
 
@@ -81,8 +90,44 @@ export class PathEnd implements Disposable {
     this.#table.assign(holder, elements)
   }
 
+  /** Replaces the addresses to which new connections wait for `onHeld`. */
+  hold(hosts: readonly string[]): void {
+    this.#table.assign(
+      this,
+      hosts.map(host => ({ set: 'held', key: [host] })),
+    )
+  }
+
   [Symbol.dispose](): void {
     this.#resources.dispose()
+  }
+}
+
+/** Returns undefined if the kernel refuses the queue or the table. */
+function openHoldingTable(
+  address: string,
+  host: string | undefined,
+  onHeld: () => void,
+  resources: DisposableStack,
+): Table<DirectSet> | undefined {
+  const onPacket = ({ release }: QueuedPacket): void => {
+    try {
+      onHeld()
+    } finally {
+      release(releasedMark)
+    }
+  }
+  try {
+    using opened = new DisposableStack()
+    const { number } = opened.use(new PacketQueue(onPacket))
+    const table = opened.use(
+      openQueueingTable(module => directTable(address, host, enqueue(number, module))),
+    )
+    resources.use(opened.move())
+    return table
+  } catch (cause) {
+    if (!isLasting(cause)) throw cause
+    return undefined
   }
 }
 

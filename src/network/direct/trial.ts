@@ -9,14 +9,12 @@ import type { PathEnd } from './path-end.ts'
 
 /** No name and no private port has an address with 255 in it. */
 const trialAddress: Address = { host: '127.255.255.1', port: 1 }
-/** The kernel normally completes the handshake within `connect`. */
-const waitNs = 1_000_000n
 
 /**
  * The listener is fnd's own, because servers log a trial connection. The trial is synchronous, so
  * that nothing takes that listener for a port of the service. Throws `SyscallError`.
  */
-export function tryPath(client: PathEnd, server: PathEnd): boolean {
+export function tryPath(client: PathEnd, server: PathEnd, waitMs: number): boolean {
   using resources = new DisposableStack()
   const listener = resources.adopt(server.network.enter(openSocket), closeSync)
   const name = encodeSocketAddress({ host: server.address, port: 0 })
@@ -33,7 +31,8 @@ export function tryPath(client: PathEnd, server: PathEnd): boolean {
   syscall('connect', socket, destination, destination.length)
   // A `struct pollfd`: the descriptor, then the wanted and the returned events in 16 bits each.
   const polled = Int32Array.of(listener, kernel.POLLIN)
-  if (syscall('ppoll', polled, 1, BigInt64Array.of(0n, waitNs), 0, 0) !== 1) return false
+  const timeout = BigInt64Array.of(0n, BigInt(waitMs * 1e6))
+  if (syscall('ppoll', polled, 1, timeout, 0, 0) !== 1) return false
   // A kernel that cannot abort a socket would leave clients waiting for a server that has gone.
   const local = localAddressOf(socket)
   client.network.enter(() => abortTcpSocket({ local, remote: trialAddress }))

@@ -15,7 +15,12 @@ import { describeAddresses } from '../../model/tunnel-ports.ts'
 import type { DirectPaths } from '../../network/direct/direct-paths.ts'
 import type { Firewall } from '../../network/firewall.ts'
 import type { Processes } from '../../processes/open.ts'
-import { directPathChecks, doctorChecks, firewallCheck } from '../../status/doctor.ts'
+import {
+  directPathChecks,
+  doctorChecks,
+  firewallCheck,
+  loopbackChecks,
+} from '../../status/doctor.ts'
 import type { Scale } from '../../status/scale.ts'
 import type { Store } from '../../store/replica.ts'
 import type { FnRuntime } from '../../wire/functions.ts'
@@ -57,6 +62,7 @@ export function makeReports(deps: ReportDeps): NodeReports {
       ])
       const network = [
         firewallCheck(deps.firewall.gaps()),
+        ...loopbackChecks(deps.firewall.loopback.gap()),
         ...directPathChecks(deps.direct.report()),
       ]
       return { checks: [...groups.flat(), ...network] }

@@ -100,7 +100,7 @@ test('an app reaches every port, through a redeploy, a crash and a drain', async
   expect(await who('api:8000')).not.toBe(await who('api:8000'))
   for (const closed of ['api:9000', 'api:7000', 'db:5433'])
     expect(await who(closed)).toContain('Connection refused')
-  expect(await run('nslookup -type=a api. 127.0.0.11')).toMatch(/api\s+Address: 127/)
+  expect(await run('nslookup -type=a api. 127.0.0.11')).toMatch(/api\s+Address: 247/)
   const hosts = await run('grep " api " /etc/hosts')
   for (const app of ['shop', 'blog']) await user.ok(`deploy get.js --app ${app}`)
   expect(await fromProcess('shop', 'api:8000')).toStartWith('one ')

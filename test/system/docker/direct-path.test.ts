@@ -217,6 +217,8 @@ test.each<[string, () => unknown, () => unknown]>([
 ])("no rule leads to a stranger with the server's address while fnd %s", async (_, stop, start) => {
   await stack.connectDirectly('db')
   const db = await find('db')
+  // The doctor repeats the trial, so that the next connection does not wait for fnd.
+  await stack.directPathCheck()
   await stop()
   await using strangers = new AsyncDisposableStack()
   strangers.defer(async () => void (await start()))
@@ -273,6 +275,64 @@ test.each([
   await upgrade()
   await stack.fnd.start()
   await stack.connectDirectly('db')
+})
+
+/** Drops what the direct path sends, as a firewall in the host's forward chain does. */
+async function blockDirectPath(): Promise<AsyncDisposable> {
+  const inClient = inNetworkOf((await find('client')).holderPid)
+  const chain =
+    'chain out { type filter hook output priority 0; ct status dnat ct state new drop; }'
+  await Bun.$`${inClient} nft ${`table inet test { ${chain}; }`}`
+  return {
+    [Symbol.asyncDispose]: async () => void (await Bun.$`${inClient} nft delete table inet test`),
+  }
+}
+
+/** Waits until the results of the client's trials have expired. */
+async function untilHeld(): Promise<void> {
+  const inClient = inNetworkOf((await find('client')).holderPid)
+  const countHeld = async () =>
+    (await Bun.$`${inClient} nft list set inet fnd-direct held`.text()).match(/\b(127|247)\./g)
+      ?.length ?? 0
+  // `db` and `any` each have a name and a host name, and `db` also has an address.
+  await until(async () => (await countHeld()) === 5, 'the trials have expired', waitMs)
+}
+
+test('after a firewall is loaded, every new connection is relayed, and the doctor says why', async () => {
+  const { clientAddress, daemon, user } = stack
+  const open = await stack.connectDirectly('db')
+  await stack.connectDirectly('any')
+  const [host = '', port] = (await user.json('fns show shop/db')).tcp[0].address.split(':')
+  /** A pool opens its connections together. */
+  const connectAll = () =>
+    Promise.all([
+      ...['db', 'db', 'db', 'any', 'any'].map(name => stack.connect(name)('who')),
+      stack.connect(host, Number(port))('who'),
+    ])
+  {
+    await using _ = await blockDirectPath()
+    await untilHeld()
+    // An idle node has not tried the path meanwhile.
+    expect(stack.fnd.logText()).not.toContain('the direct path has stopped working')
+    expect(await connectAll()).toEqual(Array(6).fill(daemon.gateway))
+    expect(stack.fnd.logText()).toContain('the direct path has stopped working')
+    expect(await stack.directPathCheck()).toMatchObject({
+      status: 'warn',
+      note: expect.stringContaining('although the path has worked before'),
+      hint: expect.stringContaining('firewall'),
+    })
+    expect(await open('who')).toBe(clientAddress)
+    await untilHeld()
+  }
+  expect(await connectAll()).toEqual(Array(6).fill(clientAddress))
+  expect(await stack.directPathCheck()).toMatchObject({ status: 'ok' })
+
+  // The doctor needs no connection to notice.
+  {
+    await using _ = await blockDirectPath()
+    expect(await stack.directPathCheck()).toMatchObject({ status: 'warn' })
+  }
+  expect(await stack.directPathCheck()).toMatchObject({ status: 'ok' })
 })
 
 test('with userns-remap, a connection is direct and outlives a crash', async () => {

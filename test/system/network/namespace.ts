@@ -28,6 +28,30 @@ export class Namespace {
     this.enter(() => execFileSync('ip', ['-batch', '-'], { input: `${commands.join('\n')}\n` }))
   }
 
+  /** Gives both namespaces a working loopback, and an `eth0` on one link. */
+  connectTo(other: Namespace): void {
+    this.configure(
+      `link add eth0 type veth peer name eth0 netns /proc/${process.pid}/fd/${other.fd}`,
+    )
+    for (const one of [this, other])
+      one.configure('link set lo up', `address add ${one.address}/24 dev eth0`, 'link set eth0 up')
+  }
+
+  /** Returns the output and the errors of a line of bash. */
+  async run(line: string): Promise<string> {
+    const child = this.enter(() => Bun.spawn(['bash', '-c', line], { stderr: 'pipe' }))
+    return (await child.stdout.text()) + (await child.stderr.text())
+  }
+
+  /**
+   * Returns what a server sends, `refused`, or nothing after the timeout. bash connects, because
+   * Bun may create a client's socket after it has left the namespace.
+   */
+  async read(host: string, port: number, timeoutS = 30): Promise<string> {
+    const output = await this.run(`timeout ${timeoutS} bash -c 'cat < /dev/tcp/${host}/${port}'`)
+    return output.includes('Connection refused') ? 'refused' : output
+  }
+
   /** The rules go by the user who has created a socket. */
   async openSocket(uid = 0, received: string[] = []) {
     const socket = await this.enter(() => {

@@ -25,17 +25,12 @@ function listen(port = 0) {
   return { port: server.port, [Symbol.dispose]: () => server.stop(true) }
 }
 
-/** bash connects, because Bun may create a client's socket after it has left the namespace. */
-async function readFrom(port: number): Promise<string> {
-  const command = ['bash', '-c', `cat < /dev/tcp/${host}/${port}`]
-  const child = network.enter(() => Bun.spawn(command, { stderr: 'pipe' }))
-  const output = (await child.stdout.text()) + (await child.stderr.text())
-  return output.includes('Connection refused') ? 'refused' : output
-}
+const readFrom = (port: number) => network.read(host, port)
 
 const tables: Record<string, (redirect: Redirect) => TableDefinition> = {
   host: redirect => hostTable('fnd-test', 63, redirect),
-  container: redirect => containerTable(undefined, 63, redirect),
+  container: redirect =>
+    containerTable({ host: undefined, foreignTtl: 63, hasResolver: true }, redirect),
 }
 const refusals: Redirect[][] = [[], ['rewrite'], ['rewrite', 'nat']]
 const rows = Object.keys(tables).flatMap(kind => refusals.map(refused => ({ kind, refused })))

@@ -56,6 +56,10 @@ const images = {
     changes: ['VOLUME /var/lib/mysql', 'EXPOSE 3306', 'CMD ["mariadbd"]'],
     entrypoint: 'mariadb-entrypoint.sh',
   },
+  'mongo:8': {
+    install: () => install('mongodb'),
+    changes: ['VOLUME /data/db', 'EXPOSE 27017', 'CMD ["mongod", "--bind_ip_all"]'],
+  },
   'wordpress:7': {
     install: () => install('wordpress'),
     changes: [

@@ -1,0 +1,148 @@
+/**
+ * The addresses of names inside a container, through the real rules. The host and the container are
+ * network namespaces of this process.
+ */
+import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { systemClock } from '../../../src/base/time/clock.ts'
+import { Table } from '../../../src/linux/nftables/table.ts'
+import type { ContainerRole } from '../../../src/network/container-names.ts'
+import { addedNamesOf } from '../../../src/network/hosts-file.ts'
+import { LocalApp } from '../../../src/network/local-app.ts'
+import type { NamedPort, ServiceName } from '../../../src/network/named-ports.ts'
+import { hostTable } from '../../../src/network/rulesets.ts'
+import { temporaryDir } from '../../store/sample.ts'
+import { until } from '../../until.ts'
+import { Namespace } from './namespace.ts'
+
+const ports = [{ port: 5432, protocol: 'tcp' }] as const
+const names: ServiceName[] = [
+  { name: 'db', fnId: 'DB', host: '127.1.1.1', ports },
+  { name: 'web', fnId: 'WEB', host: '127.2.2.2', ports },
+  { name: 'group', host: '127.3.3.3', ports },
+]
+const web = { fnId: 'WEB', isServer: true }
+let resources: DisposableStack
+let host: Namespace
+let container: Namespace
+let hostsFile: string
+
+beforeEach(() => {
+  resources = new DisposableStack()
+  hostsFile = join(resources.use(temporaryDir()).path, 'hosts')
+  writeFileSync(hostsFile, '127.0.0.1 localhost\n')
+  host = new Namespace(1, resources)
+  container = new Namespace(2, resources)
+  host.connectTo(container)
+})
+afterEach(() => resources.dispose())
+
+/** Responds with `text` and the client's address. Call it in the namespace. */
+function listen(hostname: string, port: number, text: string) {
+  const open = (one: Bun.Socket) => void one.end(`${text} ${one.remoteAddress}`)
+  const server = Bun.listen({ hostname, port, socket: { open, data: () => undefined } })
+  return { port: server.port, [Symbol.dispose]: () => server.stop(true) }
+}
+
+/** One run of fnd, which starts or adopts the container. */
+function startNode(role: ContainerRole, known: readonly ServiceName[] = names): Disposable {
+  const node = resources.use(new DisposableStack())
+  const deps = {
+    appId: 'shop',
+    table: node.use(
+      host.enter(() => new Table(hostTable(`fnd-${crypto.randomUUID()}`, 63, 'rewrite'))),
+    ),
+    foreignTtl: 63,
+    clock: systemClock,
+    hostsFile: `${hostsFile}-of-processes`,
+    listen: ({ host, name }: NamedPort) => listen(host, 0, name),
+    isOpen: () => expect.unreachable(),
+    onEmpty: () => undefined,
+    onFailure: () => expect.unreachable(),
+  }
+  const app = node.use(
+    new LocalApp(deps, { appName: 'shop', names: known, admittedBy: [], hosts: '' }),
+  )
+  const network = { address: container.address, hostsFile, enter: container.enter.bind(container) }
+  host.enter(() => app.addContainer(network, role))
+  return node
+}
+
+const addresses = () => Object.fromEntries(addedNamesOf(readFileSync(hostsFile, 'utf8')))
+
+test("only a server's own name is a loopback address, and no interface has the others", async () => {
+  startNode(web)
+  expect(addresses()).toEqual({ db: '247.1.1.1', web: '127.2.2.2', group: '247.3.3.3' })
+  expect(await container.read('247.1.1.1', 5432)).toBe(`db ${container.address}`)
+  expect(await container.read('247.3.3.3', 5432)).toBe(`group ${container.address}`)
+  expect(await container.read('127.2.2.2', 5432)).toBe('web 127.0.0.1')
+  expect(await container.run('ip address')).not.toContain('247.')
+})
+
+test('for a worker or a command, its own service is another machine', () => {
+  startNode({ fnId: 'WEB' })
+  expect(addresses().web).toBe('247.2.2.2')
+})
+
+test("nothing that is sent to a sibling reaches the container's own servers", async () => {
+  const node = startNode(web)
+  resources.use(container.enter(() => listen('0.0.0.0', 7000, 'own')))
+  const received: string[] = []
+  const socket = { data: (_: unknown, bytes: Buffer) => void received.push(String(bytes)) }
+  const server = await container.enter(() =>
+    Bun.udpSocket({ hostname: '0.0.0.0', port: 7000, socket }),
+  )
+  resources.defer(() => server.close())
+  const expectClosed = async () => {
+    for (const address of ['247.1.1.1', '247.9.9.9']) {
+      expect(await container.read(address, 7000)).toBe('refused')
+      const ask = `exec 3<> /dev/udp/${address}/7000; echo sibling >&3; timeout 30 cat <&3`
+      expect(await container.run(ask)).toContain('Connection refused')
+    }
+  }
+  await expectClosed()
+  node[Symbol.dispose]()
+  await expectClosed()
+  await container.run('echo -n own > /dev/udp/127.0.0.1/7000')
+  await until(() => received.length > 0, 'a datagram arrives')
+  expect(received).toEqual(['own'])
+})
+
+test('not even the host reaches those addresses, by a route through the container', async () => {
+  startNode(web)
+  resources.use(container.enter(() => listen('0.0.0.0', 7000, 'own')))
+  host.configure(`route add 247.0.0.0/8 via ${container.address}`)
+  await until(async () => (await host.read(container.address, 7000)).startsWith('own'), 'the link')
+  const listening = await container.run('ss -Hltn src 247.1.1.1')
+  const relayPort = Number(/247\.1\.1\.1:(\d+)/.exec(listening)?.[1])
+  expect(relayPort).toBeGreaterThan(0)
+  const results = [relayPort, 5432, 7000].map(port => host.read('247.1.1.1', port, 2))
+  expect(await Promise.all(results)).toEqual(['', '', ''])
+})
+
+test('a container keeps its addresses when fnd restarts', async () => {
+  startNode(web)[Symbol.dispose]()
+  const before = addresses()
+  startNode(web)
+  expect(addresses()).toEqual(before)
+  expect(await container.read('247.1.1.1', 5432)).toStartWith('db ')
+})
+
+test('a container that has known only its own name gets the range for later services', () => {
+  startNode(
+    web,
+    names.filter(({ name }) => name === 'web'),
+  )[Symbol.dispose]()
+  startNode(web)
+  expect(addresses().db).toBe('247.1.1.1')
+})
+
+test('a container of an earlier release keeps loopback, also for later services', async () => {
+  writeFileSync(hostsFile, '127.1.1.1 db # fnd\n127.2.2.2 web # fnd\n')
+  for (let restarts = 0; restarts < 2; restarts++) {
+    using _ = startNode(web)
+    expect(addresses()).toEqual({ db: '127.1.1.1', web: '127.2.2.2', group: '127.3.3.3' })
+    expect(await container.read('127.1.1.1', 5432)).toBe('db 127.0.0.1')
+  }
+})
