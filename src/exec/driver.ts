@@ -126,6 +126,8 @@ export interface StartSpec extends FnSpec {
    * visitors may use that port now.
    */
   readonly sharesPort?: () => boolean
+  /** Set if a published TCP port leads to the service's `port`. */
+  readonly isPortPublished?: boolean
   /** Set for the instances and trials of a service, and for a job. */
   readonly progress?: StartProgress | undefined
   /**

@@ -5,6 +5,7 @@ import type { ListeningServices } from '../exec/docker/service/listening.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import { admits, hasPrivatePorts, referencesIn, resolveReferences } from '../model/private-ports.ts'
+import { publishedPortsOf } from '../model/published-ports.ts'
 import { canBePrimary } from '../model/services/group-names.ts'
 import { maySetUp } from '../model/services/order.ts'
 import { sharedPortMarker } from '../model/services/visitors.ts'
@@ -54,8 +55,12 @@ export class LazyPorts implements AsyncDisposable {
     const { port = 0, tcpPorts, opensAnyPort } = spec.service ?? {}
     const isMarked = state.fn(spec.fnId)?.annotations[sharedPortMarker] !== undefined
     const isShared = opensAnyPort || (isMarked && tcpPorts?.includes(port))
+    const isPortPublished = publishedPortsOf(state.fn(spec.fnId)).some(
+      ({ protocol, target }) => protocol === 'tcp' && target === port,
+    )
+    const sharing = isShared && { sharesPort: hasTrigger, isPortPublished }
     await this.#load()
-    return { ...spec, env, hasTrigger: hasTrigger(), ...(isShared && { sharesPort: hasTrigger }) }
+    return { ...spec, env, hasTrigger: hasTrigger(), ...sharing }
   }
 
   /** Whether the function's app has private ports, or is admitted to those of another app. */

@@ -13,6 +13,8 @@ export interface ReadinessFacts {
   readonly namedPort: number | undefined
   /** The value of `$PORT`, which fnd chooses if no port is named. */
   readonly port: number
+  /** A published TCP port leads to `namedPort`. */
+  readonly isPortPublished?: boolean
   readonly hasHealthPath: boolean
   /** Whether the service had a trigger when this start began. */
   readonly hadTrigger: boolean
@@ -44,7 +46,9 @@ type Wait =
   | { readonly do: 'wait-for-health' | 'wait-until-settled' }
 
 export type Step =
-  Wait | { readonly do: 'probe-briefly' | 'probe' | 'look-for-http-port' | 'fail-without-http' }
+  | Wait
+  | { readonly do: 'probe-briefly' | 'probe-while-busy' | 'probe' }
+  | { readonly do: 'look-for-http-port' | 'fail-without-http' }
 
 export interface Admission {
   readonly do: 'serve'
@@ -74,6 +78,11 @@ export function hasPrivatePorts({ tcpPorts, opensAnyPort, hasOnlyUdp }: Readines
   return opensAnyPort || tcpPorts.length > 0 || hasOnlyUdp === true
 }
 
+/** A port is published for protocols other than HTTP, so its silence is no sign of a slow site. */
+export function expectsOtherProtocol(facts: ReadinessFacts): boolean {
+  return facts.isPortPublished === true && !facts.hadTrigger && !facts.predecessorSpokeHttp
+}
+
 function waitsOf({ tcpPorts, opensAnyPort, namedPort }: ReadinessFacts): Wait[] {
   const health: Wait = { do: 'wait-for-health' }
   const ports = tcpPorts.map((port): Wait => ({ do: 'wait-for-private-port', port }))
@@ -99,7 +108,8 @@ function decideProtocol(facts: ReadinessFacts): Step | boolean {
   const { hasHealthPath, isStandby, predecessorSpokeHttp, hadTrigger, found } = facts
   // A new version that does not respond must fail, instead of taking the site down.
   if (hasHealthPath || (isStandby && (predecessorSpokeHttp ?? hadTrigger))) return true
-  if (found.probe === undefined) return { do: 'probe' }
+  if (found.probe === undefined)
+    return { do: expectsOtherProtocol(facts) ? 'probe-while-busy' : 'probe' }
   if (found.probe === 'http') return true
   return predecessorSpokeHttp || found.probe === 'refused' ? { do: 'fail-without-http' } : false
 }

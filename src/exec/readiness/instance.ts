@@ -13,6 +13,7 @@ import type { ServiceProcess } from '../service/service-process.ts'
 import {
   type Admission,
   decideReadiness,
+  expectsOtherProtocol,
   type Findings,
   hasPrivatePorts,
   type ReadinessFacts,
@@ -21,6 +22,7 @@ import {
 import type { Health } from './health.ts'
 import { findPostmasters, isPostgresReady, shutDownPostgres } from './postgres.ts'
 import { accepts, findProtocol, type Reaction } from './protocol.ts'
+import { busyMsMax, busyShare, stayUpMs } from './settled.ts'
 import { StartWait } from './start-wait.ts'
 import { Web, type WebOptions } from './web.ts'
 
@@ -42,6 +44,8 @@ const postgresPort = 5432
 const httpWaitMs = { usual: 1000, withTrigger: 15_000 }
 const protocolPollMs = 500
 const protocolWaitMsMin = 3000
+/** Leaves a web server time to respond to the second request of `findProtocol`. */
+const shortProbeMs = 1250
 /** A start waits this long for a silent port, unless the previous instance spoke HTTP. */
 const silenceMsMax = 60_000
 const probePauseMsMax = 300_000
@@ -107,6 +111,7 @@ class ServiceStart {
       hasOnlyUdp: isService === true && service.tcpPorts?.length === 0,
       namedPort: service.port,
       port: this.#options.port,
+      isPortPublished: this.#spec.isPortPublished === true,
       hasHealthPath: this.#options.healthPath !== undefined,
       hadTrigger: hasTrigger === true,
       sharing: now === undefined ? undefined : { atStart: this.#wasSharedAtStart ?? now, now },
@@ -126,6 +131,8 @@ class ServiceStart {
     switch (step.do) {
       case 'probe-briefly':
         return { briefProbe: await this.#probeOnce('localhost', protocolWaitMsMin) }
+      case 'probe-while-busy':
+        return { probe: await this.#probeWhileBusy() }
       case 'probe':
         return { probe: await this.#waitForReaction() }
       case 'look-for-http-port':
@@ -172,7 +179,9 @@ class ServiceStart {
       get speaksHttp() {
         return admission().speaksHttp
       },
-      probeSilentPort: () => this.#probeAgain(protocolWaitMsMin),
+      probeSilentPort: async () => {
+        if (!expectsOtherProtocol(facts)) await this.#probeAgain(protocolWaitMsMin)
+      },
     }
     return {
       ...inner,
@@ -293,6 +302,27 @@ class ServiceStart {
 
   #host(): string {
     return this.#options.site?.().hosts[0] ?? 'localhost'
+  }
+
+  /**
+   * Takes about as long as the service would take to settle without a `port`. A site that listens
+   * before it has loaded its code is busy meanwhile, and so is still found.
+   */
+  async #probeWhileBusy(): Promise<Reaction> {
+    const { wait, hasSpokenHttp } = this.#checks
+    const { sandboxed } = this.#process
+    const cpuMs = (): number => readIfRunning(sandboxed, () => sandboxed.cpuMs()) ?? 0
+    const limitMs = Math.min(wait.leftMs, hasSpokenHttp === undefined ? busyMsMax : stayUpMs)
+    this.#spec.progress?.waitFor({ what: `an HTTP response on port ${this.#options.port}` })
+    for (let spentMs = shortProbeMs; ; spentMs += shortProbeMs) {
+      const [cpuMsBefore, pause] = [cpuMs(), Bun.sleep(shortProbeMs)]
+      const reaction = await this.#probeOnce(this.#host(), shortProbeMs)
+      if (reaction === 'http' || reaction === 'other') return reaction
+      if (reaction === 'refused') return this.#waitForReaction()
+      await pause
+      await wait.checkAlive()
+      if (spentMs >= limitMs || cpuMs() - cpuMsBefore <= shortProbeMs * busyShare) return reaction
+    }
   }
 
   async #waitForReaction(): Promise<Reaction> {

@@ -9,7 +9,7 @@ import { listeners, listeningPorts } from '../process/sockets/listeners.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { OpenPorts } from './progress.ts'
 import { accepts } from './protocol.ts'
-import { type Observation, runsOwnProgram } from './settled.ts'
+import { busyShare, type Observation, runsOwnProgram } from './settled.ts'
 import { mayStillInstall, stageOf, type UnreadyStart } from './stage.ts'
 
 export interface Start {
@@ -19,7 +19,6 @@ export interface Start {
 }
 
 const watchEveryMs = 1000
-const busyShare = 0.05
 /** From this number on, the kernel may have chosen the port, which then differs at each start. */
 const ephemeralFrom = 32_768
 const probedPortsMax = 16

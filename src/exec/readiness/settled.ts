@@ -32,12 +32,15 @@ export interface Observation {
 /** Servers such as gunicorn listen first, and then load the code that may crash. */
 const quietMs = 1000
 /** As long as a rollout watches the workers of a Procfile. */
-const stayUpMs = 5000
+export const stayUpMs = 5000
 const likelyServerQuietMs = 15_000
 /** A service that is busy for longer is taken to do its work. */
-const busyMsMax = 30_000
+export const busyMsMax = 30_000
 /** A script that is idle after this time is more likely a worker's loop than an init script. */
 const patienceMs = 60_000
+
+/** A service that uses more of a core than this is busy. */
+export const busyShare = 0.05
 
 export function hasSettled(expected: Expectation, seen: Observation): boolean {
   const { formerPorts, isLikelyServer, hasHealthCommand, mustListen } = expected

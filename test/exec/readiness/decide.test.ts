@@ -25,6 +25,7 @@ const addressed = { hadTrigger: true, sharing: { atStart: true, now: true } }
 const database = { tcpPorts: [5432] }
 const worker = { opensAnyPort: true, ...closed }
 const site = { opensAnyPort: true, namedPort: 80, ...addressed }
+const published = { ...worker, namedPort: 80, isPortPublished: true }
 /** Port 80 is in both `port` and `tcp`. */
 const both = { tcpPorts: [80], namedPort: 80 }
 const isPublic = { admitsVisitors: true }
@@ -55,6 +56,9 @@ test.each<[string, Partial<ReadinessFacts>, Partial<Findings>, Partial<Admission
     { ...isPrivate, page: 'required' },
   ],
   ['a named port is probed', site, {}, { do: 'probe' }],
+  ['a published one is not waited for', published, {}, { do: 'probe-while-busy' }],
+  ['unless it has a host', { ...published, ...addressed }, {}, { do: 'probe' }],
+  ['or has spoken HTTP', { ...published, predecessorSpokeHttp: true }, {}, { do: 'probe' }],
   ['a health path replaces the probe', { ...site, hasHealthPath: true }, {}, { page: 'required' }],
   [
     'a proxy need not have its page yet',

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
+import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImage } from './service-images.ts'
@@ -177,6 +178,23 @@ test('a silent port that got a host later need not speak HTTP in the next versio
   expect(await deploy('silent', { store: addressed })).toStartWith('0 ')
   const next = { ...addressed, config: { VERSION: '2' } }
   expect(await deploy('silent', { store: next })).toMatch(/^0 .*store stays private/s)
+})
+
+test('a start does not wait for HTTP on a published port, but finds a busy site', async () => {
+  await using _ = stoppedAfterwards('published')
+  const serviceOf = async (start: string) => {
+    const publish = [`127.0.0.1:${await freePort()}:7000`]
+    return { port: 7000, publish, start, stop_timeout: 1 }
+  }
+  // Both ports respond in HTTP later on, so only a start that waits for them can find that out.
+  const respond = 'until [ -f /tmp/up ]; do sleep 1; done; exec httpd -i -h /www'
+  const lateAfter = (wait: string) =>
+    serviceOf(`sh -c '(${wait}; touch /tmp/up) & nc -ll -p 7000 -e sh -c "${respond}"'`)
+  const idle = await lateAfter('sleep 45')
+  const busy = await lateAfter('timeout 6 sh -c "while :; do :; done"')
+  const output = await deploy('published', { idle, busy })
+  expect(output).toMatch(/^0 .*idle stays private/s)
+  expect(output).not.toContain('busy stays private')
 })
 
 test('a start that ends, or a new version that does not listen, fails the deploy', async () => {
