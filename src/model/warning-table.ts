@@ -64,7 +64,7 @@ const apps = {
   },
   'published-port-unserved': {
     meaning:
-      'Within the last five minutes, the last client of a published port found no server behind it. It changes the exit code only with `--strict`.',
+      'Within the last five minutes, the last client of a published port found no server behind it. For UDP, the service refused a datagram, or had no instance for a minute. It changes the exit code only with `--strict`.',
     remedy: 'Check that the service runs, and the order of the two ports in `publish`.',
   },
   'published-port-full': {

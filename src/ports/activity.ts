@@ -1,7 +1,7 @@
 /** Watches the connections to instances, so that a stop can wait for the requests under way. */
 import type { Clock, TimerClock } from '../base/time/clock.ts'
 import { pollUntil, sleep } from '../base/time/wait.ts'
-import type { Side } from './side.ts'
+import type { Failure, Side } from './side.ts'
 
 /**
  * A connection on which the server has sent last, such as a pooled one, is idle after this time.
@@ -76,6 +76,10 @@ class WatchedServer implements Side {
         this.#onClosed()
         client.close()
       },
+      abort: failure => {
+        this.#onClosed()
+        client.abort(failure)
+      },
       pause: () => client.pause(),
       resume: () => client.resume(),
     })
@@ -96,6 +100,10 @@ class WatchedServer implements Side {
 
   close(): void {
     this.#server.close()
+  }
+
+  abort(failure: Failure): void {
+    this.#server.abort(failure)
   }
 
   pause(): void {

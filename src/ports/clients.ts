@@ -110,7 +110,7 @@ export class Clients implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    for (const { open } of this.#apps.values()) for (const client of open.keys()) client.close()
+    for (const { open } of this.#apps.values()) for (const client of open.keys()) client.abort()
   }
 
   #appOf(name: string): AppClients {

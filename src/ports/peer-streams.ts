@@ -1,7 +1,9 @@
 /**
  * Carries the connections from one node to another over a single link. Each frame begins with the
  * id of its stream. `open` is followed by `ready` or `cancel`; then both directions send `piece`,
- * `credit` for the bytes that they have passed on, `bodyEnd` for a half-close, and `cancel`.
+ * `credit` for the bytes that they have passed on, `bodyEnd` for a half-close, and `cancel`. A
+ * `cancel` is an orderly close, unless one more byte names a failure. Nodes up to 0.8.0 neither
+ * send nor read that byte.
  */
 import { contain } from '../base/faults.ts'
 import * as is from '../base/shape.ts'
@@ -14,7 +16,7 @@ import {
   writeFrameHeader,
 } from '../cluster/link/frames.ts'
 import type { Link } from '../cluster/link/transport.ts'
-import { joinSides, type Side } from './side.ts'
+import { type Failure, joinSides, type Side } from './side.ts'
 
 export type Target = is.Infer<typeof isTarget>
 export const isTarget = is.object({
@@ -42,6 +44,7 @@ export const pieceBytesMax = 65_507
 const congestedBytes = 256 * 1024
 const batchBytesMax = 64 * 1024
 const noBytes = new Uint8Array()
+const failureBytes = { reset: Buffer.of(1), refused: Buffer.of(2) }
 
 export class PeerStreams {
   readonly #link: Link
@@ -58,7 +61,7 @@ export class PeerStreams {
     link.end = {
       frame: (kind, payload) => this.#receive(kind, payload),
       closed: () => {
-        for (const stream of [...this.#streams.values()]) stream.receive(frameKinds.cancel)
+        for (const stream of [...this.#streams.values()]) stream.cancel('reset')
         onClosed()
       },
     }
@@ -154,6 +157,7 @@ class Stream implements Side {
   #receivedBytes = 0
   #isPaused = false
   #isClosed = false
+  #failure: Failure | undefined
 
   constructor(owner: PeerStreams, id: number) {
     this.#owner = owner
@@ -166,7 +170,7 @@ class Stream implements Side {
 
   attach(other: Side): void {
     this.#other = other
-    if (this.#isClosed) other.close()
+    if (this.#isClosed) this.#closeOther()
   }
 
   write(bytes: Buffer): void {
@@ -189,6 +193,11 @@ class Stream implements Side {
     this.#forget()
   }
 
+  abort(failure: Failure): void {
+    if (!this.#isClosed) this.#owner.send(frameKinds.cancel, this.id, failureBytes[failure])
+    this.#forget()
+  }
+
   pause(): void {
     this.#isPaused = true
   }
@@ -198,7 +207,7 @@ class Stream implements Side {
     this.#grantCredit()
   }
 
-  receive(kind: FrameKind, bytes: Buffer = Buffer.alloc(0)): void {
+  receive(kind: FrameKind, bytes: Buffer): void {
     switch (kind) {
       case frameKinds.piece:
         this.#receivedBytes += bytes.length
@@ -213,10 +222,22 @@ class Stream implements Side {
       case frameKinds.bodyEnd:
         return this.#other?.end()
       case frameKinds.cancel:
-        this.#forget()
-        if (this.#other === undefined) this.onResponse?.(false)
-        return this.#other?.close()
+        if (bytes.length === 0) return this.cancel(undefined)
+        return this.cancel(bytes[0] === failureBytes.refused[0] ? 'refused' : 'reset')
     }
+  }
+
+  /** The peer has ended the stream, or the link is gone. */
+  cancel(failure: Failure | undefined): void {
+    this.#failure = failure
+    this.#forget()
+    if (this.#other === undefined) this.onResponse?.(false)
+    this.#closeOther()
+  }
+
+  #closeOther(): void {
+    if (this.#failure === undefined) this.#other?.close()
+    else this.#other?.abort(this.#failure)
   }
 
   #grantCredit(): void {

@@ -1,3 +1,6 @@
+/** `refused` means that nothing listens at the server's UDP port. */
+export type Failure = 'reset' | 'refused'
+
 /** One of the two sides that a node joins for a connection: a socket, or a stream to a peer. */
 export interface Side {
   /** Set while a datagram should be dropped instead of written. */
@@ -8,8 +11,10 @@ export interface Side {
   write(bytes: Buffer): void
   /** Half-closes: ends the output after the unsent bytes. This side still receives. */
   end(): void
-  /** The other side is gone. Sends what is unsent, and closes. */
+  /** The other side has closed in order. Sends what is unsent, and closes. */
   close(): void
+  /** The other side has failed. Sends what is unsent and an earlier `end`, and then resets. */
+  abort(failure: Failure): void
   pause(): void
   resume(): void
 }

@@ -3,15 +3,24 @@
 import type { Socket, SocketHandler } from 'bun'
 import { reportFault } from '../base/faults.ts'
 import type { Address } from '../base/parse/address.ts'
+import { backoffMs } from '../base/time/backoff.ts'
 import type { Backlog } from './backlog.ts'
 import { hasClientLeft } from './departure.ts'
 import type { Side } from './side.ts'
+import { hasReceivedFin, hasUnacknowledged, setResetOnClose, silenceMsOf } from './tcp-state.ts'
 import type { Turns } from './turns.ts'
 
 /**
  * Once the other side is gone, a socket is reset if it takes none of its last bytes for this long.
  */
 const lingerMs = 60_000
+/**
+ * Replaces `lingerMs` if the data was cut off anyway. A program that is not reading must not go on
+ * writing to a connection that has failed.
+ */
+const abortLingerMs = 1000
+/** No event reports an acknowledgement, so a socket that is about to reset polls for it. */
+const ackPollMs = { min: 2, max: 250 }
 /** Up to this much is read from a waiting client, so that its disconnect is noticed. */
 const earlyBytesMax = 16 * 1024
 
@@ -37,9 +46,15 @@ export class SocketSide implements Side {
   #isOtherFull = false
   #isYielding = false
   #isPaused = false
-  #isClosing = false
+  /** How the socket closes after its last bytes. Set once the other side is gone. */
+  #closing: 'in-order' | 'with-reset' | undefined
+  /** Whether the connection was reset or has timed out, so that the other side must be aborted. */
+  #hasFailed = false
+  /** Set if Bun will report an end of the input that the other end has never sent. */
+  #isInputCutOff = false
   /** Set while a closing socket has bytes left to send. */
   #linger: Timer | undefined
+  #ackPoll: Timer | undefined
 
   /** Binds synchronously, in the calling thread's network namespace. Throws if that fails. */
   static listen(
@@ -52,9 +67,9 @@ export class SocketSide implements Side {
       clients += 1
       accept(side)
     })
-    socket.close = ({ data: side }) => {
+    socket.close = ({ data: side }, error) => {
       if (!side.isClosed) clients -= 1
-      side.#onClose()
+      side.#onClose(error)
     }
     const options = { hostname: address.host, port: address.port, reusePort: address.port !== 0 }
     const listener = Bun.listen({ ...options, allowHalfOpen: true, socket })
@@ -99,10 +114,11 @@ export class SocketSide implements Side {
       data: (socket, bytes) => socket.data.#receive(bytes),
       drain: socket => socket.data.#flush(),
       end: socket => socket.data.#onInputEnded(),
-      close: socket => socket.data.#onClose(),
+      close: (socket, error) => socket.data.#onClose(error),
       error: (socket, error) => {
         reportFault(error, { operation: 'relaying a private port' })
-        socket.terminate()
+        if (socket.data === undefined) socket.terminate()
+        else socket.data.reset()
       },
     }
   }
@@ -110,6 +126,18 @@ export class SocketSide implements Side {
   private constructor(socket: Socket<SocketSide>, turns: Turns) {
     this.#socket = socket
     this.#turns = turns
+    // If fnd dies, the kernel's usual FIN would make half a transfer look complete.
+    setResetOnClose(this.#fd, true)
+  }
+
+  /** The time since the other end has sent any packet, including a mere acknowledgement. */
+  get silenceMs(): number {
+    return silenceMsOf(this.#fd)
+  }
+
+  get #fd(): number {
+    // Bun's types lack `fd`.
+    return (this.#socket as unknown as { fd: number }).fd
   }
 
   /**
@@ -131,13 +159,14 @@ export class SocketSide implements Side {
     if (this.#unsent.length > 0) other.pause()
     if (early.length > 0) other.write(early)
     if (this.#hasInputEnded) other.end()
-    if (this.isClosed) other.close()
+    if (this.isClosed) this.#closeOther()
     this.#updateReading()
   }
 
   write(bytes: Buffer): void {
     if (this.#output !== 'open') return
-    const sent = this.#unsent.length > 0 ? 0 : Math.max(0, this.#socket.write(bytes))
+    const sent = this.#unsent.length > 0 ? 0 : this.#socket.write(bytes)
+    if (sent < 0) return this.#onWriteFailed()
     this.sentBytes += sent
     if (sent === bytes.length) return
     // The bytes may be a view of a peer's chunk, which is freed after this call.
@@ -147,21 +176,23 @@ export class SocketSide implements Side {
   }
 
   end(): void {
-    if (this.#output !== 'open') return
+    if (this.#output !== 'open' || this.#closing !== undefined) return
     this.#output = 'ending'
     this.#flush()
   }
 
   close(): void {
-    if (this.isClosed || this.#isClosing) return
-    this.#isClosing = true
-    // Reading resumes, because a program that is blocked in a write would never read the rest.
-    this.resume()
-    this.#flush()
-    if (!this.isClosed) this.#linger = setTimeout(() => this.reset(), lingerMs).unref()
+    this.#beginClosing('in-order', lingerMs)
   }
 
+  abort(): void {
+    this.#beginClosing('with-reset', this.#output === 'open' ? abortLingerMs : lingerMs)
+  }
+
+  /** Drops what is unsent, and aborts the other side too. */
   reset(): void {
+    if (this.isClosed) return
+    this.#hasFailed = true
     this.#socket.terminate()
   }
 
@@ -175,12 +206,28 @@ export class SocketSide implements Side {
     this.#updateReading()
   }
 
+  #beginClosing(how: 'in-order' | 'with-reset', stalledMsMax: number): void {
+    if (this.isClosed || this.#closing !== undefined) return
+    this.#closing = how
+    // Reading resumes, because a program that is blocked in a write would never read the rest.
+    this.resume()
+    this.#flush()
+    if (!this.isClosed) this.#linger = setTimeout(() => this.reset(), stalledMsMax).unref()
+  }
+
+  /** A reset discards what the kernel has not delivered, such as a server's last error message. */
+  #resetWhenDelivered(round = 1): void {
+    if (!hasUnacknowledged(this.#fd)) return this.reset()
+    const pauseMs = backoffMs(round, ackPollMs.min, ackPollMs.max)
+    clearTimeout(this.#ackPoll)
+    this.#ackPoll = setTimeout(() => this.#resetWhenDelivered(round + 1), pauseMs).unref()
+  }
+
   #dropIfLeft(): void {
-    // Bun's types lack `fd`.
-    const { fd } = this.#socket as unknown as { fd: number }
-    if (!this.isClosed && !hasClientLeft(fd, this.#isPaused)) return
+    if (!this.isClosed && !hasClientLeft(this.#fd, this.#isPaused)) return
     this.#early = Buffer.alloc(0)
-    this.reset()
+    // The server has seen nothing of this client, so it needs no reset.
+    this.#socket.terminate()
   }
 
   #receive(bytes: Buffer): void {
@@ -197,7 +244,8 @@ export class SocketSide implements Side {
   }
 
   #updateReading(): void {
-    const mustPause = this.#isOtherFull || this.#isYielding || this.#early.length > earlyBytesMax
+    const isFull = this.#isOtherFull || this.#isYielding || this.#early.length > earlyBytesMax
+    const mustPause = isFull && !this.#hasFailed
     if (mustPause === this.#isPaused || this.isClosed || this.#hasInputEnded) return
     this.#isPaused = mustPause
     if (mustPause) this.#socket.pause()
@@ -206,37 +254,71 @@ export class SocketSide implements Side {
 
   #flush(): void {
     for (let bytes = this.#unsent.shift(); bytes !== undefined; bytes = this.#unsent.shift()) {
-      const sent = Math.max(0, this.#socket.write(bytes))
+      const sent = this.#socket.write(bytes)
+      if (sent < 0) return this.#onWriteFailed()
       this.sentBytes += sent
       if (sent > 0) this.#linger?.refresh()
       if (sent < bytes.length) return void this.#unsent.unshift(bytes.subarray(sent))
     }
     this.backlog?.release(this)
     const isDone = this.#output !== 'open' && this.#hasInputEnded
-    if (isDone || this.#isClosing) return this.#socket.close()
+    if (isDone || this.#closing === 'in-order') return this.#closeInOrder()
     if (this.#output === 'ending') {
       this.#output = 'ended'
+      // Bun closes the socket at the other end's FIN, when the kernel may still be sending.
+      setResetOnClose(this.#fd, false)
       this.#socket.shutdown()
     }
-    this.#other?.resume()
+    if (this.#closing === 'with-reset') this.#resetWhenDelivered()
+    else this.#other?.resume()
+  }
+
+  #closeInOrder(): void {
+    if (this.isClosed) return
+    setResetOnClose(this.#fd, false)
+    this.#socket.close()
+  }
+
+  /**
+   * The kernel reports an error only once. After a write has taken it, Bun 1.5 reads the remaining
+   * input, and then reports an orderly end.
+   */
+  #onWriteFailed(): void {
+    this.#hasFailed = true
+    this.#isInputCutOff = !hasReceivedFin(this.#fd, this.receivedBytes)
+    this.#dropOutput()
+    // A paused socket would not get to that end.
+    this.#updateReading()
+  }
+
+  #dropOutput(): void {
+    this.#output = 'ended'
+    this.#unsent.length = 0
+    this.backlog?.release(this)
   }
 
   #onInputEnded(): void {
+    if (this.#isInputCutOff) return this.reset()
     if (this.#hasInputEnded) return
     this.#hasInputEnded = true
     if (this.#isWaiting) return this.#dropIfLeft()
     this.#other?.end()
-    if (this.#output === 'ended') this.#socket.close()
+    if (this.#output === 'ended') this.#closeInOrder()
   }
 
-  #onClose(): void {
+  #onClose(error: Error | undefined): void {
     if (this.isClosed) return
     this.isClosed = true
-    this.#output = 'ended'
-    this.#unsent.length = 0
-    this.backlog?.release(this)
+    if (error) this.#hasFailed = true
+    this.#dropOutput()
     clearTimeout(this.#linger)
-    this.#other?.close()
+    clearTimeout(this.#ackPoll)
+    this.#closeOther()
     this.onClosed?.()
+  }
+
+  #closeOther(): void {
+    if (this.#hasFailed) this.#other?.abort('reset')
+    else this.#other?.close()
   }
 }

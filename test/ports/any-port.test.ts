@@ -72,6 +72,7 @@ async function stopDuring(request: string, response: string | undefined) {
     write: none,
     end: none,
     close: none,
+    abort: none,
     pause: none,
     resume: none,
   }

@@ -11,7 +11,7 @@ import { AF_INET, SOCK_STREAM } from '../../src/linux/constants.ts'
 import { mustSyscall } from '../../src/linux/syscall.ts'
 import type { Metrics } from '../../src/metrics/metrics.ts'
 import { Backlog } from '../../src/ports/backlog.ts'
-import { limitsFor } from '../../src/ports/published/limits.ts'
+import { limitsFor, portToShrink } from '../../src/ports/published/limits.ts'
 import { PublishedPorts } from '../../src/ports/published/published-ports.ts'
 import { proxyHeaderOf, socketNameOf } from '../../src/ports/published/socket-names.ts'
 import { refuseClient } from '../../src/ports/published/sockets.ts'
@@ -25,7 +25,7 @@ import { ask, open, readAll } from './tcp-client.ts'
 
 const host = '127.0.0.1'
 
-/** Clients come to node 1. The instance is on node `home`, and echoes TCP and UDP. */
+/** Clients come to node 1. The instance is on node `home`, and echoes TCP, and UDP at port 53. */
 async function setUp(home: number, { limits = limitsFor(2 ** 20), isDevelopment = false } = {}) {
   const resources = new DisposableStack()
   const tcp = createServer({ allowHalfOpen: true }, one => one.on('error', () => {}).pipe(one))
@@ -35,7 +35,7 @@ async function setUp(home: number, { limits = limitsFor(2 ** 20), isDevelopment 
   resources.defer(() => void [tcp.close(), udp.close()])
   const instanceOf = (stopping: AbortSignal) => ({
     addressOf: () => ({ host, port: (tcp.address() as AddressInfo).port }),
-    boundAddressOf: () => ({ host, port: udp.address().port }),
+    boundAddressOf: (to: number) => ({ host, port: to === 53 ? udp.address().port : to }),
     stopping,
     refusesCalls: true,
   })
@@ -79,10 +79,10 @@ async function setUp(home: number, { limits = limitsFor(2 ** 20), isDevelopment 
       return samples.find(one => Bun.deepMatch(labels, Object(one.labels)))?.value
     },
     /** A connected socket takes responses only from the address that it sends to. */
-    async udpClient(to = host) {
+    async udpClient(to = host, toPort = port) {
       const socket = createSocket({ type: 'udp4', recvBufferSize: 2 ** 20 })
       resources.defer(() => void socket.close())
-      socket.connect(port, to)
+      socket.connect(toPort, to)
       await once(socket, 'connect')
       const echo = async (bytes: Buffer | string): Promise<Buffer> => {
         socket.send(bytes)
@@ -112,8 +112,9 @@ describe.each([1, 2])('with the instance on node %d', home => {
     for (const direction of ['in', 'out'])
       expect(node.metric('bytes_total', { direction })).toBe(sent.length)
     const client = await joined(open(node.address))
+    const ending = once(client, 'end')
     node.publish('')
-    await closed(client)
+    await expect(ending).rejects.toMatchObject({ code: 'ECONNRESET' })
     expect(await ask(node.address, 'x')).toBe('')
   })
 
@@ -155,6 +156,35 @@ describe.each([1, 2])('with the instance on node %d', home => {
       return node.metric('connections') === 0
     }, 'the flow has timed out')
   })
+
+  test.each([
+    ['responds', 1],
+    ['only listens', 2],
+  ])('a UDP port warns until it has a server that %s', async (kind, datagrams) => {
+    using node = await setUp(home)
+    const [port, target] = [await freePort(), await freePort()]
+    node.publish(`${node.port}:53/udp,${port}:${target}/udp`)
+    const [served, unserved] = [await node.udpClient(), await node.udpClient(host, port)]
+    // A second datagram gets the refusal of the first as the result of its own system call.
+    for (let count = 0; count < datagrams; count++) unserved.socket.send('x')
+    await until(() => node.warnings().length > 0, 'the port warns')
+    await served.echo('x')
+    expect(node.warnings()).toEqual([expect.stringContaining(`port ${port}/udp of shop/git found`)])
+    const droppedAt = (at: number) =>
+      node.metric('dropped_total', { port: `${at}/udp`, reason: 'unavailable' })
+    expect([droppedAt(node.port), droppedAt(port)]).toEqual([0, 1])
+    await using server = createSocket('udp4')
+    await once(server.bind(target, host), 'listening')
+    if (kind === 'responds') {
+      server.on('message', (bytes, from) => server.send(bytes, from.port, from.address))
+      await unserved.echo('x')
+    } else {
+      node.state.skippedMs += 3000
+      unserved.socket.send('x')
+      await until(() => node.warnings().length === 0, 'the warning ends')
+    }
+    expect(node.warnings()).toEqual([])
+  })
 })
 
 test('a full port refuses one address first, and a closed connection frees its slot', async () => {
@@ -182,6 +212,40 @@ test('a full UDP port closes the flow that has been silent longest', async () =>
   const [a, b, c] = [await node.udpClient(), await node.udpClient(), await node.udpClient()]
   for (const { echo } of [a, b, a, c, a]) await echo('x')
   expect([node.metric('connections'), node.metric('connections_total')]).toEqual([2, 3])
+})
+
+test('flows leave the slots of TCP alone, and make room for those of another port', async () => {
+  using node = await setUp(1, { limits: { perNode: 2, perApp: 2, perPort: 2, perClient: 2 } })
+  const other = await freePort()
+  node.publish(`${node.port}:53/udp,${other}:53/udp,${node.port}:22`)
+  for (const _ of [1, 2]) await (await node.udpClient()).echo('x')
+  await Promise.all([joined(open(node.address)), joined(open(node.address))])
+  await (await node.udpClient(host, other)).echo('x')
+  const flowsAt = (port: number) => node.metric('connections', { port: `${port}/udp` })
+  expect([flowsAt(node.port), flowsAt(other)]).toEqual([1, 1])
+})
+
+test('at the limit of the node, the fullest port of the fullest app gives up a flow', () => {
+  const limits = { perNode: 13, perApp: 8, perPort: 6, perClient: 1 }
+  const own = { appId: 'a', size: 0 }
+  const others = [3, 4].map(size => ({ appId: 'b', size }))
+  const all = [own, { appId: 'c', size: 6 }, ...others]
+  expect(portToShrink(own, all, limits)).toEqual({ appId: 'b', size: 4 })
+})
+
+test('a UDP port without an instance warns only after the time for a restart', async () => {
+  using node = await setUp(1)
+  node.publish(`${node.port}:53/udp`)
+  node.state.isUp = false
+  const { socket } = await node.udpClient()
+  for (const count of [1, 2]) {
+    socket.send('x')
+    await until(() => node.metric('dropped_total', { reason: 'unavailable' }) === count)
+    expect(node.warnings()).toHaveLength(count - 1)
+    node.state.skippedMs += 60_000
+  }
+  node.publish(`${node.port}:54/udp`)
+  expect(node.warnings()).toEqual([])
 })
 
 test('an idle connection is closed, and so is one that finds no server', async () => {

@@ -12,6 +12,7 @@ export interface PortDeps {
   readonly clock: TimerClock
   readonly relay: Pick<Relay, 'join' | 'tryJoin'>
   readonly turns: Turns
+  /** TCP and UDP each have their own, because a flow costs its sender only one datagram. */
   readonly slots: Slots
   readonly datagrams: Datagrams
   /** The poller and the backlog are those of the port's service. */
@@ -20,6 +21,12 @@ export interface PortDeps {
   /** Asks for calls of `sweep`. */
   readonly wake: () => void
 }
+
+/**
+ * How long a client waits for an instance. fnd cannot probe whether a remote client has left, and
+ * few wait longer.
+ */
+export const joinTimeoutMs = 60_000
 
 export type Refusal = 'limit' | 'unavailable' | 'idle'
 

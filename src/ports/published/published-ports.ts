@@ -55,7 +55,7 @@ const warnedMs = 300_000
 
 export class PublishedPorts implements Disposable {
   readonly #deps: PublishedPortsDeps
-  readonly #slots: Slots
+  readonly #slots: Record<PlannedPort['protocol'], Slots>
   readonly #datagrams = new Datagrams()
   readonly #sweeps: PacedTimer
   /** By the key of the planned port. */
@@ -69,7 +69,7 @@ export class PublishedPorts implements Disposable {
 
   constructor(deps: PublishedPortsDeps) {
     this.#deps = deps
-    this.#slots = new Slots(deps.limits)
+    this.#slots = { tcp: new Slots(deps.limits), udp: new Slots(deps.limits) }
     this.#sweeps = new PacedTimer(deps.clock, unit.operation, { busyMs: sweepMs }, () => {
       for (const port of this.#ports()) port.sweep(deps.clock.monotonicMs())
       return this.#ports().some(({ size }) => size > 0)
@@ -86,6 +86,8 @@ export class PublishedPorts implements Disposable {
     this.#stopped = new Set(routes.filter(({ fn }) => isStopped(fn)).map(({ fn }) => fn.id))
     const wanted = new Map(this.#planned.flatMap(one => (one.lostTo ? [] : [[one.key, one]])))
     for (const [key, { port, claim }] of this.#open) {
+      // A failure says nothing about another port of the service.
+      if (wanted.get(key)?.target !== port.planned.target) port.counts.failedMs = -Infinity
       port.planned = wanted.get(key) ?? port.planned
       if (wanted.has(key)) continue
       this.#open.delete(key)
@@ -115,7 +117,7 @@ export class PublishedPorts implements Disposable {
 
   warnings(): Warning[] {
     const nowMs = this.#deps.clock.monotonicMs()
-    const { perClient, perPort, perApp, perNode } = this.#slots.limits
+    const { perClient, perPort, perApp, perNode } = this.#deps.limits
     const warnings = Array.from(this.#failures, ([planned, reason]): Warning => {
       const message = `cannot open the published port ${nameOf(planned)}: ${reason}`
       const hint = 'free the port, or publish another; the node tries again every second'
@@ -151,16 +153,17 @@ export class PublishedPorts implements Disposable {
     if (known !== undefined) return known
     const { clock } = this.#deps
     // The instance's end of a connection does not know which published port its client has used.
-    const countDrop = (protocol: PlannedPort['protocol'], reason: 'limit' | 'unavailable') => {
-      const isOwn = (one: PlannedPort) => one.fnId === fnId && one.protocol === protocol
+    const countDrop = (protocol: PlannedPort['protocol'], target?: number) => {
+      const isOwn = (one: PlannedPort) =>
+        one.fnId === fnId && one.protocol === protocol && one.target === (target ?? one.target)
       const counts = this.#open.values().find(({ port }) => isOwn(port.planned))?.port.counts
-      if (counts !== undefined) counts.dropped[reason] += 1
+      if (counts !== undefined) counts.dropped.limit += 1
     }
     const poller = new Poller()
-    const onDropped = (reason: 'limit' | 'unavailable') => countDrop('udp', reason)
+    const onDropped = (target: number) => countDrop('udp', target)
     const service = {
       poller,
-      backlog: new Backlog(backlogBytesMax, () => countDrop('tcp', 'limit')),
+      backlog: new Backlog(backlogBytesMax, () => countDrop('tcp')),
       udpServers: new UdpServers({ clock, poller, datagrams: this.#datagrams, onDropped }),
     }
     this.#services.set(fnId, service)
@@ -193,9 +196,10 @@ export class PublishedPorts implements Disposable {
     try {
       claim = claimAddress(claimNameOf(planned), clusterId, nodeId)
       const { poller, backlog } = this.#serviceOf(planned.fnId)
-      const shared = { slots: this.#slots, datagrams: this.#datagrams }
+      const shared = { slots: this.#slots[planned.protocol], datagrams: this.#datagrams }
       const wake = () => this.#sweeps.wake()
-      const deps = { clock, relay, turns, poller, backlog, wake, ...shared }
+      const udpPorts = () => this.#ports().filter(port => port instanceof UdpPort)
+      const deps = { clock, relay, turns, poller, backlog, wake, udpPorts, ...shared }
       const Port = planned.protocol === 'tcp' ? TcpPort : UdpPort
       this.#open.set(planned.key, { port: new Port(claimed.fd, planned, deps), claim })
       return undefined

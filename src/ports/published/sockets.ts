@@ -10,6 +10,7 @@ import * as c from '../../linux/constants.ts'
 import { SyscallError } from '../../linux/errors.ts'
 import { mustSyscall, syscall } from '../../linux/syscall.ts'
 import type { PublishedPort } from '../../model/setting-sections/published.ts'
+import { setResetOnClose } from '../tcp-state.ts'
 import { nameBytesMax, socketNameOf } from './socket-names.ts'
 
 const { EAFNOSUPPORT, EAGAIN } = constants.errno
@@ -18,12 +19,32 @@ const backlog = 4096
 /** Holds the datagrams that arrive during a long turn of the event loop. */
 const receiveBufferBytes = 1024 * 1024
 
+/** A client counts as vanished once it has sent no packet for this long, in spite of probes. */
+export const silenceMsMax = 150_000
+const firstProbeS = 90
+const probeEveryS = 10
+
 export function closeSocket(fd: number): void {
   syscall('close', fd)
 }
 
 function setOption(fd: number, level: number, option: number, ...values: number[]): void {
   mustSyscall('setsockopt', fd, level, option, Int32Array.from(values), 4 * values.length)
+}
+
+/**
+ * Makes the kernel probe silent clients, whose sockets inherit these options from the listener.
+ * `TCP_USER_TIMEOUT` is not used, because it also ends a live client that does not read.
+ */
+function probeClients(listener: number): void {
+  setOption(listener, c.SOL_SOCKET, c.SO_KEEPALIVE, 1)
+  setOption(listener, c.IPPROTO_TCP, c.TCP_KEEPIDLE, firstProbeS)
+  setOption(listener, c.IPPROTO_TCP, c.TCP_KEEPINTVL, probeEveryS)
+  const count = (silenceMsMax / 1000 - firstProbeS) / probeEveryS
+  setOption(listener, c.IPPROTO_TCP, c.TCP_KEEPCNT, count)
+  // A client that does not read is otherwise probed only every 120 s, so that one lost packet makes
+  // it look vanished. Linux before 6.15 refuses this option.
+  syscall('setsockopt', listener, c.IPPROTO_TCP, c.TCP_RTO_MAX_MS, Int32Array.of(30_000), 4)
 }
 
 /**
@@ -40,9 +61,13 @@ export function bindPort(published: PublishedPort, needsAddress = false): number
   try {
     if (isIpv6) setOption(fd, c.IPPROTO_IPV6, c.IPV6_V6ONLY, 0)
     if (!needsAddress) setOption(fd, c.IPPROTO_IP, c.IP_FREEBIND, 1)
-    if (protocol === 'tcp') setOption(fd, c.SOL_SOCKET, c.SO_REUSEADDR, 1)
-    else {
+    if (protocol === 'tcp') {
+      setOption(fd, c.SOL_SOCKET, c.SO_REUSEADDR, 1)
+      probeClients(fd)
+    } else {
       setOption(fd, c.SOL_SOCKET, c.SO_RCVBUF, receiveBufferBytes)
+      // This is the default only for a socket of IPv4.
+      setOption(fd, c.IPPROTO_IP, c.IP_MULTICAST_ALL, 1)
       if (isIpv6) setOption(fd, c.IPPROTO_IPV6, c.IPV6_RECVPKTINFO, 1)
       else setOption(fd, c.IPPROTO_IP, c.IP_PKTINFO, 1)
     }
@@ -76,7 +101,7 @@ export function localNameOf(fd: number): Buffer {
  * Closes with a reset, which the client notices at once, and which leaves no socket in TIME_WAIT.
  */
 export function refuseClient(fd: number): void {
-  syscall('setsockopt', fd, c.SOL_SOCKET, c.SO_LINGER, Int32Array.of(1, 0), 8)
+  setResetOnClose(fd, true)
   closeSocket(fd)
 }
 
@@ -94,6 +119,17 @@ const at = { nameLength: 8, controlLength: 40, vector: 56, dataLength: 64, name:
 const controlAt = at.name + 32
 const controlHeadBytes = 16
 const dataBytesMax = 65_536
+
+/** Makes the routing table choose the source address of what is sent along a path. */
+export function withoutSource(path: string): string {
+  return path.slice(0, controlAt - at.name).padEnd(path.length, '\0')
+}
+
+/** Whether the datagram of a path went to a multicast address of IPv6. */
+export function isToIpv6Group(path: string): boolean {
+  const destinationAt = controlAt - at.name + controlHeadBytes
+  return path.charCodeAt(0) === c.AF_INET6 && path.charCodeAt(destinationAt) === 0xff
+}
 
 /** Receives and sends one datagram at a time, without allocating. */
 export class Datagrams {
@@ -127,8 +163,8 @@ export class Datagrams {
     return this.#block.toString('latin1', at.name, at.data)
   }
 
-  /** Sends along a result of `lastPath`, or else to the connected address. False if that fails. */
-  send(fd: number, bytes: Buffer, path?: string): boolean {
+  /** Sends along a result of `lastPath`, or else to the connected address. May return `-errno`. */
+  send(fd: number, bytes: Buffer, path?: string): number {
     // `bytes` may be the result of `receive`.
     bytes.copy(this.#block, at.data)
     if (path === undefined) this.#setLengths(0, 0, bytes.length)
@@ -136,7 +172,7 @@ export class Datagrams {
       this.#block.write(path, at.name, 'latin1')
       this.#setLengths(nameBytesMax, this.#block.readUInt32LE(controlAt), bytes.length)
     }
-    return syscall('sendmsg', fd, this.#block, c.MSG_NOSIGNAL) >= 0
+    return syscall('sendmsg', fd, this.#block, c.MSG_NOSIGNAL)
   }
 
   #setLengths(name: number, control: number, data: number): void {

@@ -4,11 +4,18 @@ import { constants } from 'node:os'
 import { contain } from '../../base/faults.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { SocketSide } from '../socket-side.ts'
-import { type OpenPort, PortCounts, type PortDeps } from './open-port.ts'
+import { joinTimeoutMs, type OpenPort, PortCounts, type PortDeps } from './open-port.ts'
 import type { PlannedPort } from './plan.ts'
 import { unit } from './poller.ts'
 import { clientKeyOf, proxyHeaderOf } from './socket-names.ts'
-import { acceptClient, closeSocket, lastClientName, localNameOf, refuseClient } from './sockets.ts'
+import {
+  acceptClient,
+  closeSocket,
+  lastClientName,
+  localNameOf,
+  refuseClient,
+  silenceMsMax,
+} from './sockets.ts'
 
 /**
  * Accepting a connection counts as this many datagrams of the poller's budget. A higher cost lowers
@@ -20,17 +27,14 @@ const acceptCost = 4
  * the kernel's queue.
  */
 const joiningMax = 128
-/**
- * How long a client waits for an instance. fnd cannot probe whether a remote client has left, and
- * few wait longer.
- */
-const joinTimeoutMs = 60_000
 const retryMs = 100
 const { EAGAIN, ECONNABORTED } = constants.errno
 
 interface Connection {
   /** When the connection was accepted, or a sweep last found new traffic. */
   activeMs: number
+  /** The earliest time at which the client can turn out to have vanished. */
+  checkMs: number
   isJoined: boolean
   /** The bytes of the connection that have already been added to the port's counts. */
   received: number
@@ -63,10 +67,16 @@ export class TcpPort implements OpenPort {
       const hasTraffic = this.#countBytes(client, connection)
       if (hasTraffic && connection.isJoined) connection.activeMs = nowMs
       const timeoutMs = connection.isJoined ? this.planned.idleTimeoutMs : joinTimeoutMs
-      if (nowMs - connection.activeMs < timeoutMs) continue
-      if (connection.isJoined) this.counts.dropped.idle += 1
-      else this.counts.failedMs = nowMs
-      client.reset()
+      if (nowMs - connection.activeMs >= timeoutMs) {
+        if (connection.isJoined) this.counts.dropped.idle += 1
+        else this.counts.failedMs = nowMs
+        client.reset()
+      } else if (nowMs >= connection.checkMs) {
+        // Keepalive does not apply while data is in flight, and retransmissions take 15 minutes.
+        const leftMs = silenceMsMax - client.silenceMs
+        connection.checkMs = nowMs + leftMs
+        if (leftMs <= 0) client.reset()
+      }
     }
   }
 
@@ -74,7 +84,7 @@ export class TcpPort implements OpenPort {
     this.#pause()
     this.#state = 'closed'
     closeSocket(this.#fd)
-    for (const client of [...this.#connections.keys()]) client.close()
+    for (const client of [...this.#connections.keys()]) client.abort()
   }
 
   #pause(): void {
@@ -138,7 +148,9 @@ export class TcpPort implements OpenPort {
   async #join(client: SocketSide, free: () => void): Promise<void> {
     const { relay, clock, backlog, wake } = this.#deps
     const { fnId, target: port } = this.planned
-    const connection = { activeMs: clock.monotonicMs(), isJoined: false, received: 0, sent: 0 }
+    const activeMs = clock.monotonicMs()
+    const checkMs = activeMs + silenceMsMax
+    const connection = { activeMs, checkMs, isJoined: false, received: 0, sent: 0 }
     this.#connections.set(client, connection)
     client.backlog = backlog
     client.onClosed = () => {

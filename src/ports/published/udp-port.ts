@@ -3,13 +3,15 @@
  * port form a flow, which the relay joins to an instance like a connection. A datagram that cannot
  * be forwarded is dropped.
  */
+import { constants } from 'node:os'
 import { contain } from '../../base/faults.ts'
 import { pieceBytesMax } from '../peer-streams.ts'
-import type { Side } from '../side.ts'
-import { type OpenPort, PortCounts, type PortDeps } from './open-port.ts'
+import type { Failure, Side } from '../side.ts'
+import { portToShrink } from './limits.ts'
+import { joinTimeoutMs, type OpenPort, PortCounts, type PortDeps } from './open-port.ts'
 import type { PlannedPort } from './plan.ts'
 import { unit } from './poller.ts'
-import { closeSocket } from './sockets.ts'
+import { closeSocket, isToIpv6Group, withoutSource } from './sockets.ts'
 
 /**
  * A flow's idle timeout exceeds the usual intervals of keep-alive messages, which are chosen for
@@ -25,11 +27,22 @@ const flowCost = 4
 const joiningMax = 512
 const earlyDatagramsMax = 32
 const earlyBytesMax = 64 * 1024
+/**
+ * Some servers never respond, so a datagram that is not refused proves a server too. It must come
+ * this long after the last refusal, because a kernel sends only one refusal a second.
+ */
+const unrefusedMs = 3000
+const { EINVAL, ENETUNREACH } = constants.errno
+
+export interface UdpPortDeps extends PortDeps {
+  /** Lists the node's UDP ports, including this one. */
+  readonly udpPorts: () => readonly UdpPort[]
+}
 
 export class UdpPort implements OpenPort {
   planned: PlannedPort
   readonly counts = new PortCounts()
-  readonly #deps: PortDeps
+  readonly #deps: UdpPortDeps
   readonly #fd: number
   /**
    * By `Datagrams.lastPath`. The flow whose client has been silent for the longest time comes
@@ -37,9 +50,11 @@ export class UdpPort implements OpenPort {
    */
   readonly #flows = new Map<string, Flow>()
   #joining = 0
+  /** Since when all new flows have found no instance. */
+  #missedMs: number | undefined
 
   /** Takes over the bound socket, unless it throws `SyscallError`. */
-  constructor(fd: number, planned: PlannedPort, deps: PortDeps) {
+  constructor(fd: number, planned: PlannedPort, deps: UdpPortDeps) {
     this.planned = planned
     this.#deps = deps
     this.#fd = fd
@@ -50,8 +65,14 @@ export class UdpPort implements OpenPort {
     return this.#flows.size
   }
 
+  get appId(): string {
+    return this.planned.appId
+  }
+
   sweep(nowMs: number): void {
     for (const flow of this.#flows.values()) {
+      if (flow.isJoined && flow.activeMs - this.counts.failedMs >= unrefusedMs)
+        this.counts.failedMs = -Infinity
       if (flow.hasTraffic) flow.activeMs = nowMs
       flow.hasTraffic = false
       if (nowMs - flow.activeMs >= flowIdleMs) flow.close()
@@ -87,30 +108,48 @@ export class UdpPort implements OpenPort {
       this.counts.limitedMs = this.#deps.clock.monotonicMs()
       return undefined
     }
-    const flow = new Flow(
-      bytes => {
-        if (this.#deps.datagrams.send(this.#fd, bytes, path)) this.counts.bytes.out += bytes.length
-        else this.counts.dropped.limit += 1
-      },
-      () => {
-        this.#flows.delete(path)
-        free()
-      },
-    )
+    const flow = new Flow(this.#responderOf(path), failure => {
+      this.#flows.delete(path)
+      free()
+      if (failure !== 'refused') return
+      this.counts.dropped.unavailable += 1
+      this.counts.failedMs = this.#deps.clock.monotonicMs()
+    })
     this.counts.accepted += 1
     this.#deps.wake()
     contain(unit, () => this.#join(flow))
     return flow
   }
 
-  /** Each DNS query is a flow, so a full port closes its oldest one instead of refusing. */
+  /**
+   * A response comes from the address that the client has sent to, unless that is a broadcast or
+   * multicast address. The kernel refuses those of IPv4 as a source, but would use those of IPv6.
+   */
+  #responderOf(path: string): (bytes: Buffer) => void {
+    const { datagrams } = this.#deps
+    let back = isToIpv6Group(path) ? withoutSource(path) : path
+    return bytes => {
+      this.counts.failedMs = -Infinity
+      let sent = datagrams.send(this.#fd, bytes, back)
+      if (sent === -EINVAL || sent === -ENETUNREACH) {
+        sent = datagrams.send(this.#fd, bytes, withoutSource(path))
+        if (sent >= 0) back = withoutSource(path)
+      }
+      if (sent >= 0) this.counts.bytes.out += sent
+      else this.counts.dropped.limit += 1
+    }
+  }
+
+  /** Each DNS query is a flow, so a new one replaces an old one instead of being refused. */
   #takeSlot(path: string): (() => void) | undefined {
-    const { slots } = this.#deps
+    const { slots, udpPorts } = this.#deps
     // A sender can forge its address, so a limit for each address would protect nothing.
     const owner = { appId: this.planned.appId, portKey: this.planned.key, clientKey: path }
     const free = slots.take(owner)
     if (free !== undefined) return free
-    this.#flows.values().next().value?.close()
+    const { limits } = slots
+    const port = this.size >= limits.perPort ? this : portToShrink(this, udpPorts(), limits)
+    port.#flows.values().next().value?.close()
     return slots.take(owner)
   }
 
@@ -123,11 +162,20 @@ export class UdpPort implements OpenPort {
       isJoined = await this.#deps.relay.tryJoin(flow, { fnId, port, published: 'udp' })
     } finally {
       this.#joining -= 1
-      if (!isJoined) {
-        this.counts.dropped.unavailable += 1
+      if (isJoined) this.#missedMs = undefined
+      else {
+        this.#countMiss()
         flow.close()
       }
     }
+  }
+
+  /** A restart causes no warning, so the instance must be missing as long as a TCP client waits. */
+  #countMiss(): void {
+    const nowMs = this.#deps.clock.monotonicMs()
+    this.counts.dropped.unavailable += 1
+    this.#missedMs ??= nowMs
+    if (nowMs - this.#missedMs >= joinTimeoutMs) this.counts.failedMs = nowMs
   }
 }
 
@@ -136,16 +184,20 @@ class Flow implements Side {
   hasTraffic = true
   activeMs = 0
   readonly #send: (bytes: Buffer) => void
-  readonly #onClosed: () => void
+  readonly #onClosed: (failure?: Failure) => void
   #other: Side | undefined
   #early: Buffer[] = []
   #earlyBytes = 0
   #isPaused = false
   #isClosed = false
 
-  constructor(send: (bytes: Buffer) => void, onClosed: () => void) {
+  constructor(send: (bytes: Buffer) => void, onClosed: (failure?: Failure) => void) {
     this.#send = send
     this.#onClosed = onClosed
+  }
+
+  get isJoined(): boolean {
+    return this.#other !== undefined
   }
 
   /** Passes a datagram of the client on. False if it is dropped. */
@@ -177,10 +229,14 @@ class Flow implements Side {
     this.close()
   }
 
-  close(): void {
+  abort(failure: Failure): void {
+    this.close(failure)
+  }
+
+  close(failure?: Failure): void {
     if (this.#isClosed) return
     this.#isClosed = true
-    this.#onClosed()
+    this.#onClosed(failure)
     this.#other?.close()
   }
 

@@ -1,4 +1,5 @@
 /** The instances' sides of the UDP flows of one service, on the node that runs it. */
+import { constants } from 'node:os'
 import type { TimerClock } from '../../base/time/clock.ts'
 import type { TcpPorts } from '../../exec/driver.ts'
 import { isSystemError } from '../../linux/errors.ts'
@@ -10,7 +11,8 @@ export interface UdpServersDeps {
   readonly clock: TimerClock
   readonly poller: Poller
   readonly datagrams: Datagrams
-  readonly onDropped: (reason: 'limit' | 'unavailable') => void
+  /** Called with the instance's port for each datagram that is dropped at a limit. */
+  readonly onDropped: (port: number) => void
 }
 
 /**
@@ -18,6 +20,7 @@ export interface UdpServersDeps {
  * of thousands of small datagrams.
  */
 const sendsPerTurnMax = 1024
+const { ECONNREFUSED } = constants.errno
 
 export class UdpServers {
   readonly #deps: UdpServersDeps
@@ -34,7 +37,7 @@ export class UdpServers {
     const fd = address && connectUdp(address)
     if (fd === undefined) return undefined
     try {
-      return this.#sideOf(fd, this.#flowsOf(instance))
+      return this.#sideOf(fd, port, this.#flowsOf(instance))
     } catch (cause) {
       closeSocket(fd)
       if (isSystemError(cause)) return undefined
@@ -54,28 +57,38 @@ export class UdpServers {
     return flows
   }
 
-  #sideOf(fd: number, flows: Set<Side>): Side {
+  #sideOf(fd: number, port: number, flows: Set<Side>): Side {
     const { poller, datagrams, onDropped } = this.#deps
     let client: Side | undefined
     let isPaused = false
+    let isRefused = false
+    const closeClient = (): void => (isRefused ? client?.abort('refused') : client?.close())
     const close = (): void => {
       if (!flows.delete(side)) return
       poller.remove(fd)
       closeSocket(fd)
-      client?.close()
+      closeClient()
+    }
+    const refuse = (): void => {
+      isRefused = true
+      close()
     }
     const side: Side = {
       attach: other => {
         client = other
-        if (!flows.has(side)) other.close()
+        if (!flows.has(side)) closeClient()
       },
       write: bytes => {
         if (!flows.has(side)) return
-        if (!this.#maySend()) onDropped('limit')
-        else if (!datagrams.send(fd, bytes)) onDropped('unavailable')
+        if (!this.#maySend()) return onDropped(port)
+        // The refusal of an earlier datagram goes to whichever call comes next.
+        const sent = datagrams.send(fd, bytes)
+        if (sent === -ECONNREFUSED) refuse()
+        else if (sent < 0) onDropped(port)
       },
       end: close,
       close,
+      abort: close,
       pause: () => {
         isPaused = true
       },
@@ -87,10 +100,8 @@ export class UdpServers {
       for (let left = budget; left > 0 && flows.has(side); left--) {
         const bytes = datagrams.receive(fd)
         if (bytes === undefined) return
-        if (bytes === 'failed') {
-          onDropped('unavailable')
-          close()
-        } else if (isPaused || client?.isCongested) onDropped('limit')
+        if (bytes === 'failed') refuse()
+        else if (isPaused || client?.isCongested) onDropped(port)
         else client?.write(bytes)
       }
     })
