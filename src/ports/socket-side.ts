@@ -7,7 +7,7 @@ import { backoffMs } from '../base/time/backoff.ts'
 import type { Backlog } from './backlog.ts'
 import { hasClientLeft } from './departure.ts'
 import type { Side } from './side.ts'
-import { hasReceivedFin, hasUnacknowledged, setResetOnClose, silenceMsOf } from './tcp-state.ts'
+import { hasReceivedFin, hasUnacknowledged, setResetOnClose } from './tcp-state.ts'
 import type { Turns } from './turns.ts'
 
 /**
@@ -127,15 +127,10 @@ export class SocketSide implements Side {
     this.#socket = socket
     this.#turns = turns
     // If fnd dies, the kernel's usual FIN would make half a transfer look complete.
-    setResetOnClose(this.#fd, true)
+    setResetOnClose(this.fd, true)
   }
 
-  /** The time since the other end has sent any packet, including a mere acknowledgement. */
-  get silenceMs(): number {
-    return silenceMsOf(this.#fd)
-  }
-
-  get #fd(): number {
+  get fd(): number {
     // Bun's types lack `fd`.
     return (this.#socket as unknown as { fd: number }).fd
   }
@@ -217,14 +212,14 @@ export class SocketSide implements Side {
 
   /** A reset discards what the kernel has not delivered, such as a server's last error message. */
   #resetWhenDelivered(round = 1): void {
-    if (!hasUnacknowledged(this.#fd)) return this.reset()
+    if (!hasUnacknowledged(this.fd)) return this.reset()
     const pauseMs = backoffMs(round, ackPollMs.min, ackPollMs.max)
     clearTimeout(this.#ackPoll)
     this.#ackPoll = setTimeout(() => this.#resetWhenDelivered(round + 1), pauseMs).unref()
   }
 
   #dropIfLeft(): void {
-    if (!this.isClosed && !hasClientLeft(this.#fd, this.#isPaused)) return
+    if (!this.isClosed && !hasClientLeft(this.fd, this.#isPaused)) return
     this.#early = Buffer.alloc(0)
     // The server has seen nothing of this client, so it needs no reset.
     this.#socket.terminate()
@@ -266,7 +261,7 @@ export class SocketSide implements Side {
     if (this.#output === 'ending') {
       this.#output = 'ended'
       // Bun closes the socket at the other end's FIN, when the kernel may still be sending.
-      setResetOnClose(this.#fd, false)
+      setResetOnClose(this.fd, false)
       this.#socket.shutdown()
     }
     if (this.#closing === 'with-reset') this.#resetWhenDelivered()
@@ -275,7 +270,7 @@ export class SocketSide implements Side {
 
   #closeInOrder(): void {
     if (this.isClosed) return
-    setResetOnClose(this.#fd, false)
+    setResetOnClose(this.fd, false)
     this.#socket.close()
   }
 
@@ -285,7 +280,7 @@ export class SocketSide implements Side {
    */
   #onWriteFailed(): void {
     this.#hasFailed = true
-    this.#isInputCutOff = !hasReceivedFin(this.#fd, this.receivedBytes)
+    this.#isInputCutOff = !hasReceivedFin(this.fd, this.receivedBytes)
     this.#dropOutput()
     // A paused socket would not get to that end.
     this.#updateReading()

@@ -32,6 +32,11 @@ export function silenceMsOf(fd: number): number {
   return Math.min(info.readUInt32LE(at.lastDataReceivedMs), info.readUInt32LE(at.lastAckReceivedMs))
 }
 
+/** Bounds the pause between retransmissions and window probes. Needs Linux 6.15. */
+export function limitProbePause(fd: number, pauseMsMax: number): void {
+  syscall('setsockopt', fd, c.IPPROTO_TCP, c.TCP_RTO_MAX_MS, Int32Array.of(pauseMsMax), 4)
+}
+
 function readInfo(fd: number): Buffer {
   infoLength[0] = info.length
   syscall('getsockopt', fd, c.IPPROTO_TCP, c.TCP_INFO, info.fill(0), infoLength)

@@ -42,9 +42,6 @@ function probeClients(listener: number): void {
   setOption(listener, c.IPPROTO_TCP, c.TCP_KEEPINTVL, probeEveryS)
   const count = (silenceMsMax / 1000 - firstProbeS) / probeEveryS
   setOption(listener, c.IPPROTO_TCP, c.TCP_KEEPCNT, count)
-  // A client that does not read is otherwise probed only every 120 s, so that one lost packet makes
-  // it look vanished. Linux before 6.15 refuses this option.
-  syscall('setsockopt', listener, c.IPPROTO_TCP, c.TCP_RTO_MAX_MS, Int32Array.of(30_000), 4)
 }
 
 /**

@@ -4,6 +4,7 @@ import { constants } from 'node:os'
 import { contain } from '../../base/faults.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import { SocketSide } from '../socket-side.ts'
+import { hasUnacknowledged, limitProbePause, silenceMsOf } from '../tcp-state.ts'
 import { joinTimeoutMs, type OpenPort, PortCounts, type PortDeps } from './open-port.ts'
 import type { PlannedPort } from './plan.ts'
 import { unit } from './poller.ts'
@@ -28,12 +29,15 @@ const acceptCost = 4
  */
 const joiningMax = 128
 const retryMs = 100
+const checkEveryMs = 30_000
+/** A client that is this silent while data waits for it has not read for about three minutes. */
+const stalledMs = 60_000
 const { EAGAIN, ECONNABORTED } = constants.errno
 
 interface Connection {
   /** When the connection was accepted, or a sweep last found new traffic. */
   activeMs: number
-  /** The earliest time at which the client can turn out to have vanished. */
+  /** When a sweep next checks whether the client has vanished. */
   checkMs: number
   isJoined: boolean
   /** The bytes of the connection that have already been added to the port's counts. */
@@ -72,10 +76,7 @@ export class TcpPort implements OpenPort {
         else this.counts.failedMs = nowMs
         client.reset()
       } else if (nowMs >= connection.checkMs) {
-        // Keepalive does not apply while data is in flight, and retransmissions take 15 minutes.
-        const leftMs = silenceMsMax - client.silenceMs
-        connection.checkMs = nowMs + leftMs
-        if (leftMs <= 0) client.reset()
+        connection.checkMs = nowMs + resetIfVanished(client)
       }
     }
   }
@@ -149,7 +150,7 @@ export class TcpPort implements OpenPort {
     const { relay, clock, backlog, wake } = this.#deps
     const { fnId, target: port } = this.planned
     const activeMs = clock.monotonicMs()
-    const checkMs = activeMs + silenceMsMax
+    const checkMs = activeMs + checkEveryMs
     const connection = { activeMs, checkMs, isJoined: false, received: 0, sent: 0 }
     this.#connections.set(client, connection)
     client.backlog = backlog
@@ -182,4 +183,19 @@ export class TcpPort implements OpenPort {
     connection.sent = sentBytes
     return received + sent > 0
   }
+}
+
+/**
+ * Keepalive does not apply while data is in flight, and retransmissions take 15 minutes. Returns
+ * the time until the next check.
+ */
+function resetIfVanished(client: SocketSide): number {
+  const silenceMs = silenceMsOf(client.fd)
+  if (silenceMs >= silenceMsMax) client.reset()
+  else if (silenceMs >= stalledMs && hasUnacknowledged(client.fd)) {
+    // Probes would soon be 120 s apart, and a single lost one would make the client look vanished.
+    // An earlier limit would shorten the time for which the kernel delivers data after a close.
+    limitProbePause(client.fd, checkEveryMs)
+  }
+  return Math.min(checkEveryMs, silenceMsMax - silenceMs)
 }
