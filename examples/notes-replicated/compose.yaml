@@ -9,6 +9,8 @@ x-member: &member
   healthcheck:
     test: [CMD, member, health]
     interval: 30s
+    # Five failures span two minutes, which outlasts the change to a new primary.
+    retries: 5
     start_period: 10m
   x-fnd:
     replica_group: db

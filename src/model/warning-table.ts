@@ -173,7 +173,8 @@ const volumes = {
     remedy: 'Add nodes, and repair the members that are down. They then spread by themselves.',
   },
   'replica-starting': {
-    meaning: 'A member of a replica group is starting, while others are up.',
+    meaning:
+      'A member of a replica group is starting, or waits for its health command to pass, while others are up.',
     remedy: 'Wait before you restart or upgrade the next node.',
   },
   'volume-not-moved': {

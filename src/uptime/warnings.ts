@@ -1,4 +1,5 @@
 /** Presents the states of services as warnings of `fnd status`. Pure. */
+import { notPassedText } from '../exec/readiness/health.ts'
 import type { Warning } from '../model/health.ts'
 import {
   type GroupState,
@@ -13,16 +14,27 @@ export function serviceWarnings(services: readonly WireService[]): Warning[] {
   return [
     ...groupStatesOf(services).flatMap(primaryWarnings),
     ...services
-      .filter(one => one.replica_group && one.state === 'starting' && isCovered(one, services))
+      .filter(one => one.replica_group && isStarting(one) && isCovered(one, services))
       .map(startingWarning),
     ...services.filter(isTrouble).map(one => ({ ...warningOf(one), subject: serviceName(one) })),
   ]
 }
 
+/**
+ * A member that never passes its health command counts as down, but each of its starts takes
+ * minutes, and the next one follows at once.
+ */
+function isStarting({ state, is_settled: isSettled, reason }: WireService): boolean {
+  if (state !== 'down') return state === 'starting'
+  return !isSettled || reason.includes(notPassedText)
+}
+
 /** This warning changes the exit code, which a script awaits before it upgrades the next node. */
 function startingWarning(one: WireService): Warning {
   const hint = 'its replica group lacks it meanwhile, so wait before you restart the next node'
-  return { code: 'replica-starting', subject: one.function, message: serviceText(one), hint }
+  // The reason of a member that is down is in its warning `service-down`.
+  const message = isTrouble(one) ? `${one.function} has not become ready` : serviceText(one)
+  return { code: 'replica-starting', subject: one.function, message, hint }
 }
 
 /** A group of which no member is up was stopped, is starting, or has its members' warnings. */

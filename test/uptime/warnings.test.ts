@@ -11,3 +11,20 @@ test('a service that keeps crashing gets a warning, although an instance runs', 
   ])
   expect(warningsIn('up')).toEqual([])
 })
+
+test.each([
+  ['its replacement is not ready', false, true],
+  ['it does not start: its health command did not pass within 660 s: exit code 1', true, true],
+  ['it does not start: exit code 1', true, false],
+  ['its volume is parked', true, false],
+])('a member that is down because %s', (reason, is_settled, lowersHealth) => {
+  const member = { type: 'web', replica_group: 'db', reason, is_settled }
+  const warnings = serviceWarnings([
+    { ...member, function: 'shop/db1', state: 'up' } as WireService,
+    { ...member, function: 'shop/db2', state: 'down' } as WireService,
+  ])
+  expect(warnings.map(({ code, expected }) => [code, expected])).toEqual([
+    ...(lowersHealth ? [['replica-starting', undefined]] : []),
+    ['service-down', true],
+  ])
+})

@@ -27,7 +27,8 @@ postgresql:
 
 # Only the first start reads this section. Keep it last, because `member` may cut it off.
 bootstrap:
-  initdb: [data-checksums, encoding: UTF8]
+  # Text sorts as in the official image `postgres`. The Dockerfile builds this locale.
+  initdb: [data-checksums, encoding: UTF8, locale: en_US.utf8]
   dcs:
     # A commit waits until a standby has it, and only that standby can become the primary.
     synchronous_mode: true

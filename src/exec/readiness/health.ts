@@ -36,6 +36,9 @@ export interface HealthDeps {
   mayStillInstall(): boolean
 }
 
+/** Part of the reason of a failed start. Nodes report only that text, so it must not change. */
+export const notPassedText = 'did not pass'
+
 const startPauseMs = { min: 250, max: 2000 }
 /** A run just before the deadline still gets this long. */
 const lastRunMs = 5000
@@ -64,7 +67,7 @@ export class Health {
     this.#noteOutput(output)
     const problem =
       missing === undefined
-        ? `did not pass ${within}: ${reason}`
+        ? `${notPassedText} ${within}: ${reason}`
         : `cannot be executed: ${missing} is missing from the container, or is not executable`
     if (!isOptional) throw process.error('unhealthy', `${name} ${problem}`)
     this.#isDropped = true

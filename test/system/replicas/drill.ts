@@ -9,7 +9,7 @@ import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { type EventKind, eventKinds, follow } from './events.ts'
 import { Ledger } from './ledger.ts'
-import { type Host, Site } from './site.ts'
+import { type Host, memberContainer, Site } from './site.ts'
 
 const pauseMsMax = 60_000
 const kindsByName: Readonly<Record<string, EventKind>> = eventKinds
@@ -36,6 +36,19 @@ async function deploySingleDatabase({ first }: Site): Promise<void> {
     fnd deploy compose.yaml`)
 }
 
+/** The official image `postgres` has the locale en_US.utf8. C.UTF-8 would put capitals first. */
+async function moveDatabase(site: Site): Promise<void> {
+  await follow(site, 'Move from one database')
+  const query = `SELECT string_agg(word, ' ' ORDER BY word)
+    FROM unnest(ARRAY['Zebra', 'apple', 'Banana', 'Äpfel']) AS word`
+  const psql = 'fnd exec notes/pg1 -- psql -h db -At'
+  assert.equal(await site.first.machine.run(psql, new Blob([query])), 'Äpfel apple Banana Zebra')
+}
+
+function containersOn(hosts: readonly Host[]): Promise<string[]> {
+  return Promise.all(hosts.map(({ machine }) => machine.run(`echo ${memberContainer}`)))
+}
+
 /** Prints a line for each event, and returns how many have failed. */
 async function runEvents(site: Site, plan: readonly string[]): Promise<number> {
   await (plan[0] === 'move' ? deploySingleDatabase(site) : follow(site, 'Deploy it'))
@@ -48,9 +61,12 @@ async function runEvents(site: Site, plan: readonly string[]): Promise<number> {
     const turn = plan.slice(0, at).filter(one => one === name).length
     const host = site.hosts[turn % site.hosts.length] as Host
     const startMs = performance.now()
-    if (kind && roles) await kind.run({ site, ledger, roles, host })
-    else await follow(site, 'Move from one database')
+    const scene = roles && { site, ledger, roles, host }
+    const spared = (scene && kind?.spares?.(scene)) ?? []
+    const containers = await containersOn(spared)
+    await (kind && scene ? kind.run(scene) : moveDatabase(site))
     roles = await site.waitUntilWhole()
+    assert.deepEqual(await containersOn(spared), containers, `${name} has restarted a member`)
     await ledger.waitForWrites()
     const pauseMs = ledger.pauseMsSince(startMs)
     const { lost, givenUp } = await ledger.compare()

@@ -1,9 +1,18 @@
 /** What happens to the replicated database in its drill: faults, and the procedures of its page. */
 import assert from 'node:assert/strict'
+import { until } from '../../until.ts'
 import { fillIn, type Values } from '../manual/section.ts'
 import { ShellBlocks } from '../shell-blocks.ts'
 import type { Ledger } from './ledger.ts'
-import { type Host, memberPid, type Roles, type Site } from './site.ts'
+import {
+  type Host,
+  type Member,
+  memberContainer,
+  memberPid,
+  type Roles,
+  type Site,
+  waitMs,
+} from './site.ts'
 
 export interface Scene {
   readonly site: Site
@@ -17,7 +26,14 @@ export interface EventKind {
   readonly run: (scene: Scene) => Promise<unknown>
   /** All members are down for a while, so the limit on the pause does not apply. */
   readonly stopsAll?: true
+  /** The hosts whose members must not be restarted. */
+  readonly spares?: (scene: Scene) => readonly Host[]
 }
+
+/** Longer than the failed health checks after which fnd restarts a member. */
+const longPauseMs = 200_000
+/** Longer than the time after which a member that is starting counts as down. */
+const reportedMsMin = 60_000
 
 /** Runs a block of the example's page. `at` is its position under the heading. */
 export function follow(site: Site, heading: string, at = 0, values: Values = {}): Promise<string> {
@@ -49,9 +65,49 @@ async function partitionPrimary({ site, ledger, roles }: Scene): Promise<void> {
 
 async function drain({ ledger, host: { name, machine } }: Scene): Promise<void> {
   await machine.run(`fnd nodes drain ${name}`)
-  assert.equal(await machine.run('docker ps -q --filter volume=/data'), '')
+  assert.equal(await machine.run(`echo ${memberContainer}`), '')
   await ledger.waitForWrites()
   await machine.run(`fnd nodes undrain ${name}`)
+}
+
+/** The test's database is too small for a long snapshot, so Docker's pause prolongs a real one. */
+async function pauseMembers({ site }: Scene, members: readonly Member[], ms: number) {
+  await site.first.machine.run(`fnd volumes snapshot notes/${members[0]?.name}`)
+  for (const { host } of members) await host.machine.run(`docker pause ${memberContainer}`)
+  await Bun.sleep(ms)
+  for (const { host } of members) await host.machine.run(`docker unpause ${memberContainer}`)
+}
+
+/**
+ * Gives a standby a setting that keeps it from replicating, also after a restart. fnd must report
+ * the member for as long as that lasts, and hold back the drain of another.
+ */
+async function breakStandby({ site, ledger, roles }: Scene, setting: string): Promise<void> {
+  const { name } = roles.replica
+  const drained = roles.sync_standby.host
+  const inside = (line: string) => site.first.machine.run(`fnd enter notes/${name} -- '${line}'`)
+  const file = '/data/postgres/postgresql.auto.conf'
+  const isReported = async (): Promise<boolean> => {
+    const { code, text } = await site.first.machine.attempt('fnd status')
+    return code !== 0 && text.includes(`2 of 3 up; missing ${name}`)
+  }
+  await inside(`echo "${setting}" >> ${file} && pg_ctl stop -m immediate -D /data/postgres`)
+  await until(isReported, `fnd status reports ${name}`, waitMs)
+
+  let hasDrained = false
+  const draining = drained.machine.run(`fnd nodes drain ${drained.name}`).finally(() => {
+    hasDrained = true
+  })
+  for (const untilMs = performance.now() + reportedMsMin; performance.now() < untilMs; ) {
+    await Bun.sleep(5000)
+    assert(await isReported(), `the restart of ${name} has cleared its report`)
+    assert(!hasDrained, `the drain has not waited for ${name}`)
+  }
+  await ledger.waitForWrites()
+  await inside(`sed -i "\\$d" ${file} && { pg_ctl reload -D /data/postgres || true; }`)
+  await draining
+  await ledger.waitForWrites()
+  await drained.machine.run(`fnd nodes undrain ${drained.name}`)
 }
 
 /** The base image has no newer packages to offer, so a marker stands for them. */
@@ -108,11 +164,28 @@ async function restoreBackup({ site, ledger }: Scene): Promise<void> {
   await follow(site, heading, 1)
 }
 
+const primary = ({ roles }: Scene): Host[] => [roles.leader.host]
+const standbys = ({ site, roles }: Scene): Host[] => site.othersThan(roles.leader.host)
+
 export const eventKinds = {
-  'power-primary': { run: scene => cutPowerOf(scene.roles.leader.host, scene) },
+  'power-primary': { run: scene => cutPowerOf(scene.roles.leader.host, scene), spares: standbys },
   'power-standby': { run: scene => cutPowerOf(scene.roles.sync_standby.host, scene) },
   'power-all': { run: cutAllPower, stopsAll: true },
-  partition: { run: partitionPrimary },
+  partition: { run: partitionPrimary, spares: standbys },
+  'pause-primary': {
+    run: scene => pauseMembers(scene, [scene.roles.leader], 45_000),
+    spares: ({ site }) => site.hosts,
+  },
+  'pause-two': {
+    run: scene => pauseMembers(scene, [scene.roles.leader, scene.roles.sync_standby], longPauseMs),
+    spares: ({ site }) => site.hosts,
+    stopsAll: true,
+  },
+  'dead-standby': { run: scene => breakStandby(scene, 'no_such_setting = 1'), spares: primary },
+  'stalled-standby': {
+    run: scene => breakStandby(scene, 'wal_receiver_timeout = 1'),
+    spares: primary,
+  },
   crash: { run: ({ host }) => host.machine.run('systemctl kill --kill-who=main -s KILL fnd') },
   drain: { run: drain },
   upgrade: { run: ({ host }) => host.machine.run('./fnd service install') },

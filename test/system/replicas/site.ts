@@ -27,6 +27,8 @@ export type Roles = Readonly<Record<'leader' | 'sync_standby' | 'replica', Membe
 export const waitMs = 300_000
 /** Shell code for the pid of a member on the machine. */
 export const memberPid = '$(pgrep -o -x etcd)'
+/** Shell code for the id of its container. */
+export const memberContainer = '$(docker ps -q --filter volume=/data)'
 const bridge = 'switch'
 const root = join(import.meta.dir, '../../..')
 
