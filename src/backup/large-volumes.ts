@@ -16,12 +16,13 @@ import { syncFileSystem } from '../volumes/disk/system.ts'
 export function unpackLargeVolume(tx: Tx, dataDir: string, id: string): void {
   const { epoch, snapshot } = openWithoutSnapshots(tx, id)
   const packsDir = join(dataDir, packsDirName)
-  const dir = join(dataDir, 'volumes', id, String(epoch))
+  const volumesDir = join(dataDir, 'volumes')
+  const dir = join(volumesDir, id, String(epoch))
   // Volumes with equal content share packs.
   const stillUsed = new Set(volumes.queries(tx).volumePacks())
   const consumes = Object.keys(snapshot.packs).filter(hash => !stillUsed.has(hash))
   mkdirSync(dirname(dir), { recursive: true, mode: 0o700 })
-  makeSubvolume(dir)
+  makeSubvolume(dir, volumesDir)
   checkOut({ dir, packsDir, root: snapshot.root, isDurable: false, consumes })
   sealCheckout(dir)
   for (const hash of consumes) rmSync(join(packsDir, hash), { force: true })

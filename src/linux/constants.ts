@@ -19,10 +19,12 @@ export const F_SETFD = 2
 export const F_GETFL = 3
 export const F_SETFL = 4
 export const F_SETSIG = 10
+export const F_OFD_SETLK = 37
 export const F_SETLEASE = 1024
 export const F_DUPFD_CLOEXEC = 1030
 export const F_ADD_SEALS = 1033
 export const F_RDLCK = 0
+export const F_WRLCK = 1
 export const F_UNLCK = 2
 export const F_SEAL_SEAL = 1
 export const F_SEAL_SHRINK = 2
@@ -89,6 +91,7 @@ export const XFS_SUPER_MAGIC = 0x5846_5342
 export const BTRFS_IOC_SNAP_CREATE = 0x5000_9401
 export const BTRFS_IOC_SUBVOL_CREATE = 0x5000_940e
 export const BTRFS_IOC_SNAP_DESTROY = 0x5000_940f
+export const BTRFS_IOC_INO_LOOKUP = 0xd000_9412
 export const BTRFS_IOC_FS_INFO = 0x8400_941f
 /** The inode of a subvolume's top directory. */
 export const BTRFS_FIRST_FREE_OBJECTID = 256
@@ -98,6 +101,8 @@ export const BTRFS_EMPTY_SUBVOL_DIR_OBJECTID = 2
 // ioctl_iflags(2)
 export const FS_IOC_GETFLAGS = 0x8008_6601
 export const FS_IOC_SETFLAGS = 0x4008_6602
+export const FS_COMPR_FL = 4
+export const FS_NOCOMP_FL = 0x400
 export const FS_NOCOW_FL = 0x80_0000
 
 // posix_fadvise(2)

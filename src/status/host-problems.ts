@@ -13,6 +13,7 @@ import { type Check, checksOf } from '../health/checks.ts'
 import { type DiskSpace, diskProblems } from '../health/disk.ts'
 import { fileSystemCheck, mountProblems } from '../health/file-system.ts'
 import type { Warning } from '../model/health.ts'
+import { btrfsChecks } from './btrfs-checks.ts'
 import { dockerCheck } from './ready-checks.ts'
 
 export interface HostDeps {
@@ -60,6 +61,7 @@ export function watchHost(deps: HostDeps): () => Promise<Check[]> {
       ...checksOf('function', functions.found, 'a test function started and responded'),
       ...checksOf('disk', ofDisk(), free),
       fileSystemCheck(config.dataDir),
+      ...btrfsChecks(config.dataDir, store.state.volumes()),
       ...others.flatMap(problem => checksOf(problem.code, [problem], '')),
     ]
   }

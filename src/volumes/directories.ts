@@ -231,7 +231,7 @@ export class Directories implements Disposable {
 
   async #prepareEpochDir(dir: string): Promise<void> {
     if (this.isOnBtrfs && this.#clusterVersion() >= subvolumesSince && !existsSync(dir))
-      await this.run('makeSubvolume', dir)
+      await this.run('makeSubvolume', dir, this.root)
   }
 
   /** Undefined if the files must be read in place. */

@@ -13,6 +13,7 @@ import { probeDaemon } from '../../exec/docker/own-containers.ts'
 import { type Check, checksOf } from '../../health/checks.ts'
 import { diskProblems, diskUsage } from '../../health/disk.ts'
 import { fileSystemCheck, mountProblems } from '../../health/file-system.ts'
+import { btrfsChecks } from '../../status/btrfs-checks.ts'
 import { daemonChecks } from '../../status/doctor.ts'
 import { loadCertificate } from '../../tls/files.ts'
 import { certificateProblems } from '../../tls/health.ts'
@@ -99,6 +100,7 @@ function checkDataDir(dir: string): Check[] {
   return [
     ...checksOf('disk', [...diskProblems(usage, dir), ...mountProblems(dir)], free),
     fileSystemCheck(dir),
+    ...btrfsChecks(dir),
   ]
 }
 

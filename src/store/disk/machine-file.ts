@@ -9,6 +9,7 @@ import { fsyncDirSync } from '../../base/files/fsync.ts'
 import { newScan, type Scan } from '../damage/scan.ts'
 import { cannotInstall, snapshotNameFrom } from '../snapshot/file.ts'
 import type { Section } from '../snapshot/sections.ts'
+import { prepareMappedFile } from './btrfs.ts'
 import { addRowHash, hashOfKey } from './checksums.ts'
 import type { DiskWork } from './thread-client.ts'
 import { FileTrust, type RowChecks } from './verified-reads.ts'
@@ -140,6 +141,7 @@ export abstract class MachineFile implements AsyncDisposable {
     await this.records?.close()
     this.records = undefined
     rmSync(`${this.path}-lock`, { force: true })
+    prepareMappedFile(`${this.path}-lock`)
     if (replacement === undefined) rmSync(this.path, { force: true })
     else renameSync(replacement, this.path)
     fsyncDirSync(this.#options.dir)

@@ -3,12 +3,14 @@
  * own rows. Its name, `<index>-<term>-<SHA-256>`, is Raft's snapshot `data`, and the receiver
  * verifies the file against it.
  */
+
 import { Database } from 'bun:sqlite'
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { FndError, StartError } from '../../base/errors.ts'
 import { fsyncDirSync } from '../../base/files/fsync.ts'
 import type { ConfState } from '../../raft/core/types.ts'
+import { prepareMappedFile } from '../disk/btrfs.ts'
 import { recoveryHint } from '../log/records.ts'
 import { commandVersion } from '../state/codec.ts'
 import { decodeConfState, schemaVersion } from '../state/schema.ts'
@@ -114,6 +116,7 @@ export function findSnapshotProblem(path: string): string | undefined {
 export function swapIn(staged: string, path: string): void {
   const dir = dirname(path)
   for (const suffix of ['-wal', '-shm']) rmSync(path + suffix, { force: true })
+  prepareMappedFile(`${path}-shm`)
   fsyncDirSync(dir)
   renameSync(staged, path)
   fsyncDirSync(dir)

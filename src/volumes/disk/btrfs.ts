@@ -14,6 +14,7 @@ import {
 import { SyscallError } from '../../linux/errors.ts'
 import { fileSyscall } from '../../linux/libc.ts'
 import { isOnBtrfs } from '../../store/disk/btrfs.ts'
+import { attributesForVolumes, setAttributes } from '../../store/disk/btrfs-attributes.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
 import { Handle, isRoot, Walk } from './walk.ts'
 
@@ -26,10 +27,16 @@ export function isSubvolume(path: string): boolean {
   return stats?.ino === BTRFS_FIRST_FREE_OBJECTID && isOnBtrfs(path)
 }
 
-/** Creates a plain directory where a subvolume is impossible, which `findObstacle` reports. */
-export function makeSubvolume(path: string): void {
-  if (isOnBtrfs(dirname(path))) control(BTRFS_IOC_SUBVOL_CREATE, path)
+/**
+ * Creates a subvolume with the attributes that the operator has given `volumesDir`. Where that is
+ * impossible it creates a plain directory, which `findObstacle` reports.
+ */
+export function makeSubvolume(path: string, volumesDir: string): void {
+  if (!isOnBtrfs(dirname(path))) return void mkdirSync(path, { recursive: true })
+  control(BTRFS_IOC_SUBVOL_CREATE, path)
   mkdirSync(path, { recursive: true })
+  const attributes = attributesForVolumes(volumesDir)
+  if (attributes !== undefined) setAttributes(path, attributes)
 }
 
 /** Creates a Btrfs snapshot of `source` at `target`. Returns the reason if that fails. */

@@ -1,7 +1,7 @@
 /** What a thread reads from a Btrfs snapshot, while the files go on changing. */
 import { afterAll, beforeEach, expect, test } from 'bun:test'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { makeSubvolume, removeSubvolume } from '../../../src/volumes/disk/btrfs.ts'
 import { checkOut } from '../../../src/volumes/disk/checkout.ts'
 import { VolumeThread } from '../../../src/volumes/disk/thread-client.ts'
@@ -21,7 +21,7 @@ afterAll(() => {
 })
 beforeEach(() => {
   dir = join(disk.dir, crypto.randomUUID())
-  makeSubvolume(dir)
+  makeSubvolume(dir, dirname(dir))
   mkdirSync(at(''), { recursive: true })
   writeFileSync(at('file'), 'aaaa')
 })
@@ -72,7 +72,7 @@ test('writes through a mapping are found, also when the two ways alternate', asy
 })
 
 test('a subvolume that appears just before the pause is noticed', async () => {
-  const beforePause = () => makeSubvolume(at('inner'))
+  const beforePause = () => makeSubvolume(at('inner'), at(''))
   expect(await snapshot({ beforePause })).toContain('another subvolume')
   expect(await snapshot({ isInPlace: true })).toBe('aaaa')
 })
