@@ -62,10 +62,15 @@ export const runPointer =
 /** By the command, and the beginning of the parser's complaint. */
 const usageRows: readonly (readonly [command: RegExp, complaint: RegExp, pointer: string])[] = [
   [/^run$/, /^too many arguments|^unknown option '(?:-a|--app)'/, runPointer],
+  [
+    /^exec$/,
+    /^unknown option '(?:-w|--workdir)\b/,
+    "change the folder in the command: -- 'cd <dir> && <command>'",
+  ],
   [/^exec$/, /^unknown option/, 'put -- before the command: fnd exec <app>/<service> -- ls -la'],
   [
     /^enter$/,
-    /^unknown option '-(?:it|ti|T)'/,
+    /^unknown option '(?:-[itT]+|--interactive|--tty|--no-TTY)'/,
     'leave it out: the command gets a terminal unless you redirect its input or output',
   ],
   [

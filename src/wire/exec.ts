@@ -23,11 +23,20 @@ const execBody = wireObject(
   'A one-off command.',
 )
 
+/** The command version that adds `workdir`. An older node would ignore it. */
+export const enterWorkdirSince = 12
+
 const enterBody = wireObject(
   {
     command: t.Optional(t.Array(word, { description: `${commandText} Default: a shell.` })),
     user: t.Optional(
       t.String({ pattern: userPattern, description: "`USER[:GROUP]`. Default: the container's." }),
+    ),
+    workdir: t.Optional(
+      t.String({
+        pattern: '^/[^\\x00]*$',
+        description: "An absolute path. Default: the container's working directory.",
+      }),
     ),
     terminal,
   },

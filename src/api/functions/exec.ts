@@ -31,10 +31,16 @@ export function execApi(oneOffs: OneOffs, guard: AdminDeps['guard']): RouteHandl
     },
     'POST /fnd/v1/fns/:fn_id/enter': ({ params, body, request }) => {
       const fnId = idFrom(params.fn_id)
-      const { command = [], user, terminal } = body
+      const { command = [], user, workdir, terminal } = body
       const what = command.length === 0 ? 'a shell' : summaryOf(command)
       const summary = `${what} in the running container${user ? `, as ${user}` : ''}`
-      const given = { fnId, command, ...(user && { user }), ...(terminal && { terminal }) }
+      const given = {
+        fnId,
+        command,
+        ...(user && { user }),
+        ...(workdir && { workdir }),
+        ...(terminal && { terminal }),
+      }
       return respond(request, summary, () => oneOffs.enter(given))
     },
     'POST /fnd/v1/fns/:fn_id/exec/:exec_id/input': async ({ params, body, request }) => {

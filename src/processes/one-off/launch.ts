@@ -78,7 +78,7 @@ export function launchNew(
 export function launchInside(
   deps: ContainersDeps,
   target: ServiceContainer,
-  { command = [], terminal, user }: EnterRequest,
+  { command = [], terminal, user, workdir }: EnterRequest,
 ): Launch {
   const isLine = isShellLine(command)
   const given = isLine ? ['/bin/sh', '-c', lineOf(command, withPipefail)] : command
@@ -89,6 +89,7 @@ export function launchInside(
         words: command.length === 0 ? shellWords : given,
         env: envOf(terminal),
         user,
+        workdir,
         terminal,
         hasInput: true,
         awaitsBackground: false,

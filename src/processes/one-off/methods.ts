@@ -29,6 +29,7 @@ export const enterMethod = new PeerDownload('exec.enter', {
     fnId: is.text,
     command: is.optional(is.array(is.text)),
     user: is.optional(is.text),
+    workdir: is.optional(is.text),
     terminal: is.optional(isTerminal),
   }),
   response: is.unknown,

@@ -97,6 +97,17 @@ describe.each([
     expect(stdout.equals(bytes)).toBe(true)
   })
 
+  test('a command runs in the folder that it names, which must exist', async () => {
+    const { result } = await enter('pwd', { workdir: '/etc' })
+    expect(`${(await result).stdout}`).toBe('/etc\n')
+    for (const workdir of ['/missing', '/etc/passwd']) {
+      await expect(enter('pwd', { workdir })).rejects.toMatchObject({
+        code: 'enter-failed',
+        detail: `it has no folder ${workdir}; correct --workdir`,
+      })
+    }
+  })
+
   // podman itself drops output if a command exits with unread input.
   test.each(kind === 'podman' ? [0] : [0, 8_000_000])(
     'a receiver that stalls after the exit loses no output, with %d bytes of unread input',

@@ -215,6 +215,8 @@ test('it works through a node without the container, also after a drain', async 
   const bytes = randomBytes(5_000_000)
   const stdin = new Uint8Array(bytes)
   await remote.ok('enter shop/db -- dd of=/data/copy', { stdin })
+  expect((await remote.ok('enter shop/db -w /data -- ls')).split(/\s/)).toContain('copy')
+  expect(await remote.fails('enter shop/db --workdir /no -- ls')).toContain('has no folder /no')
   const killed = await startSleepers('shop/db', server)
   killed.caller.kill('SIGKILL')
   await killed.ended()

@@ -35,3 +35,29 @@ test('entering is refused until the node with the container is upgraded', async 
   await old.start()
   await work.ok(touch, { server: current })
 }, 600_000)
+
+test('a folder is refused while a node of 0.8.0 would ignore it', async () => {
+  await using resources = new AsyncDisposableStack()
+  const daemon = resources.use(await Daemon.start({ bridge: true }))
+  await makeServiceImages(daemon.docker, ['httpd'])
+  const cluster = resources.use(
+    await LocalCluster.prepare(2, at => ({ DOCKER_HOST: at === 0 ? daemon.host : 'none' })),
+  )
+  const [old, current] = [cluster.node(0), cluster.node(1)]
+  await old.start(await binaryOf(releaseOf('d661c39')))
+  resources.defer(async () => void (await old.stop()))
+  await current.start()
+  using work = new Workspace(old)
+  await work.ok(
+    'deploy --image like-httpd:1 --app shop --name db --pull never --mode service --port 80',
+  )
+
+  const pwd = 'enter shop/db -w /etc -- pwd'
+  for (const server of [old, current])
+    expect(await work.fails(pwd, { server })).toContain('too old for --workdir')
+  const { id } = await work.json('fns show shop/db')
+  const body = { command: ['pwd'], workdir: '/etc' }
+  const refused = await current.request('POST', `/fnd/v1/fns/${id}/enter`, body)
+  expect(await refused.json()).toMatchObject({ code: 'upgrade-pending' })
+  await work.ok('enter shop/db -- pwd', { server: current })
+}, 600_000)

@@ -1,8 +1,9 @@
 /** `fnd exec` and `fnd enter`: run a command on the server, connected to this process's streams. */
 import { CliError, CommandExit } from '../../../base/cli-error.ts'
 import { userPattern } from '../../../model/images/user.ts'
-import type { ExecEvent, ExecRequest } from '../../../wire/exec.ts'
+import { type ExecEvent, type ExecRequest, enterWorkdirSince } from '../../../wire/exec.ts'
 import type { RouteResponse } from '../../client.ts'
+import { reachesCommandVersion } from '../../deploy/old-servers/features.ts'
 import { fnArgumentHelp } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import { isUnknownRoute, tooOldError } from '../../provenance.ts'
@@ -36,6 +37,7 @@ export function addEnter(program: CliCommand): void {
       'a program and its arguments, or one quoted shell command line (default: a shell)',
     )
     .option('-u, --user <user>', "name or id, optionally with :group (default: the container's)")
+    .option('-w, --workdir <dir>', "absolute path to run in (default: the container's)")
     .example('fnd enter shop/db', 'a shell')
     .example('fnd enter shop/db -- psql -U postgres', 'a client that connects to localhost')
     .example('fnd enter shop/db -- pg_dump -U postgres > shop.sql', 'a dump to a local file')
@@ -55,7 +57,7 @@ async function enter(
   session: Session,
   name: string,
   command: readonly string[],
-  { user }: { readonly user?: string },
+  { user, workdir }: { readonly user?: string; readonly workdir?: string },
 ): Promise<void> {
   const { client } = session
   if (user !== undefined && !new RegExp(userPattern).test(user)) {
@@ -63,8 +65,17 @@ async function enter(
       hint: 'write a name or an id, optionally with a group, as in: --user 1000:1000',
     })
   }
+  if (workdir?.startsWith('/') === false) {
+    throw new CliError('usage', `"${workdir}" is not an absolute path`, {
+      hint: 'name the folder as the container sees it, as in: --workdir /app',
+    })
+  }
   const { fn } = await requireFn(client, name)
-  const body = { command, user, terminal: terminalOf(session) }
+  if (workdir !== undefined && !(await reachesCommandVersion(client, enterWorkdirSince))) {
+    const advice = "upgrade fnd on every node, or write: -- 'cd <dir> && <command>'"
+    throw tooOldError(client.url, 'for --workdir', advice)
+  }
+  const body = { command, user, workdir, terminal: terminalOf(session) }
   const response = await client.open('POST /fnd/v1/fns/:fn_id/enter', { fn_id: fn.id, body })
   await follow(session, { verb: 'enter', name, fnId: fn.id }, response)
 }

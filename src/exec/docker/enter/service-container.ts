@@ -24,6 +24,8 @@ export interface EnterOptions
   readonly env: Readonly<Record<string, string>>
   /** If absent, the command runs as the container's user. */
   readonly user?: string | undefined
+  /** If absent, the command runs in the container's working directory. */
+  readonly workdir?: string | undefined
   readonly terminal?: WindowSize | undefined
   readonly hasInput: boolean
 }
@@ -66,7 +68,7 @@ export class ServiceContainer {
 
   /** Rejects with `FndError`. */
   async enter(options: EnterOptions): Promise<EnteredCommand> {
-    const { words, env, terminal, hasInput } = options
+    const { words, env, workdir, terminal, hasInput } = options
     const marker = this.#marker + crypto.randomUUID()
     await this.#cleanedUp
     try {
@@ -76,13 +78,14 @@ export class ServiceContainer {
           Cmd: [...words],
           Env: [...Object.entries(env).map(([name, value]) => `${name}=${value}`), marker],
           ...(user !== undefined && { User: user }),
+          ...(workdir !== undefined && { WorkingDir: workdir }),
           AttachStdin: hasInput,
           Tty: terminal !== undefined,
           ...(terminal && { ConsoleSize: [terminal.rows, terminal.columns] }),
         },
         options,
       )
-      await this.#checkStarted(spawned)
+      await this.#checkStarted(spawned, workdir)
       const processes = new CommandProcesses(this.#spawner, { marker, pid: spawned.pid, user })
       const command = new EnteredCommand(this.#spawner, spawned, processes, {
         ...options,
@@ -93,16 +96,16 @@ export class ServiceContainer {
       if (terminal !== undefined) command.input.resize(terminal)
       return command
     } catch (cause) {
-      throw cause instanceof DockerError ? startErrorOf(cause.message) : cause
+      throw cause instanceof DockerError ? startErrorOf(cause.message, workdir) : cause
     }
   }
 
   /** Docker sends the reason of a failed start as stdout, where it would end up in a dump. */
-  async #checkStarted({ pid, output, stream }: Spawned): Promise<void> {
+  async #checkStarted({ pid, output, stream }: Spawned, workdir?: string): Promise<void> {
     if (pid > 0 || !startError.test(output.peek())) return
     const message = await output.text()
     stream.destroy()
-    throw startErrorOf(message)
+    throw startErrorOf(message, workdir)
   }
 
   async #userOf(user: string | undefined): Promise<string | undefined> {
@@ -143,7 +146,14 @@ export class ServiceContainer {
   }
 }
 
-function startErrorOf(message: string): FndError {
+function startErrorOf(message: string, workdir: string | undefined): FndError {
+  const cause = /\bchdir\b.*: (no such file|not a directory|permission denied)/is.exec(message)?.[1]
+  if (workdir !== undefined && cause !== undefined) {
+    const detail = /permission/i.test(cause)
+      ? `its user may not open the folder ${workdir}; choose another with --user`
+      : `it has no folder ${workdir}; correct --workdir`
+    return new FndError('enter-failed', { detail })
+  }
   const detail = /\bexec: (".*?)(?:: unknown|: OCI runtime .*)?$/s.exec(message)?.[1] ?? message
   const isMissing = /executable file .*not found|\bstat .*no such file/s.test(message)
   return new FndError(isMissing ? 'enter-no-program' : 'enter-failed', { detail })
