@@ -106,7 +106,7 @@ export async function requireOwnerApp(client: FndClient, name: string): Promise<
   const app = await findApp(client, name)
   if (app !== undefined) return app
   const paths = (await fnsNamed(client, name)).slice(0, 10).map(one => `${one.app.name}/${name}`)
-  if (paths.length === 0) return requireApp(client, name)
+  if (paths.length === 0) return requireApp(client, name).catch(explainGroup(client, name))
   throw new CliError('not-found', `there is no app named ${name}`, {
     code: 'app-not-found',
     hint: `for the service or function, write ${paths.join(' or ')}`,
@@ -132,24 +132,57 @@ export async function findBareFn(client: FndClient, name: string) {
   throw new CliError('usage', `several apps use the name ${name}: write ${paths.join(' or ')}`)
 }
 
+/** The user has named a replica group, where a command needs one of its members. */
+export class GroupNameError extends CliError {}
+
+/**
+ * Returns a handler for the failure to find `path`. If that names a replica group, with or without
+ * its app, the handler says so, and keeps the failure's exit code and error code.
+ */
+export function explainGroup(client: FndClient, path: string): (cause: unknown) => Promise<never> {
+  return async cause => {
+    if (!(cause instanceof CliError) || !['not-found', 'usage'].includes(cause.reason)) throw cause
+    // A token may lack the right to list services, which must not hide the failure.
+    const members = await memberPathsOf(client, path).catch(error => {
+      throw error instanceof CliError ? cause : error
+    })
+    if (members.length === 0) throw cause
+    throw new GroupNameError(cause.reason, `${path} is a replica group, and not a service`, {
+      cause,
+      hint: `name one of its members: ${members.join(', ')}`,
+    })
+  }
+}
+
+async function memberPathsOf(client: FndClient, path: string): Promise<string[]> {
+  const group = path.slice(path.indexOf('/') + 1)
+  const apps = (await listApps(client)).filter(app =>
+    [group, `${app.name}/${group}`].includes(path),
+  )
+  if (apps.length === 0) return []
+  const members = groupMembersOf(
+    group,
+    await listFns(client, path === group ? undefined : apps[0]?.id),
+  )
+  return apps.flatMap(app =>
+    members.filter(fn => fn.app_id === app.id).map(fn => `${app.name}/${fn.name}`),
+  )
+}
+
 export async function requireFn(
   client: FndClient,
   path: string,
 ): Promise<{ app: WireApp; fn: WireFn }> {
   const bare = await findBareFn(client, path)
-  if (bare !== undefined) return bare
+  return bare ?? requireFnAt(client, path).catch(explainGroup(client, path))
+}
+
+async function requireFnAt(client: FndClient, path: string): Promise<{ app: WireApp; fn: WireFn }> {
   const { appName, fnName } = fnPathFrom(path)
   const app = await requireApp(client, appName)
   const fn = await findFn(client, app.id, fnName)
   if (fn !== undefined) return { app, fn }
   const all = await listFns(client, app.id)
-  const members = groupMembersOf(fnName, all).map(one => `${app.name}/${one.name}`)
-  if (members.length > 0) {
-    throw new CliError('not-found', `${path} is a replica group, and not a service`, {
-      code: 'fn-not-found',
-      hint: `name one of its members: ${members.join(', ')}`,
-    })
-  }
   const names = all.map(one => one.name)
   throw notFoundError(
     'fn-not-found',

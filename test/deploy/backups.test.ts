@@ -133,3 +133,11 @@ test('each call that was queued before a backup has its effect after the restore
   const done = async () => (await user.get(`${restored.url}/t/shop/jobs/`)).match(/\d+/g)
   await until(async () => new Set(await done()).size === count, 'all calls have had their effect')
 })
+
+test('a backup into a missing folder says how to create it', async () => {
+  expect(await user.run('backup old/copies/daily')).toMatchObject({
+    code: 1,
+    stderr: 'error: there is no folder old/copies\nhint: create it with: mkdir -p old/copies\n',
+  })
+  expect(await user.fails('backup Procfile/daily')).toContain('Procfile is not a folder')
+})

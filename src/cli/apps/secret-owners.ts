@@ -4,7 +4,14 @@ import { nearNames } from '../../base/near.ts'
 import type { SecretsInput, WirePendingSecret, WireSecret } from '../../wire/secrets.ts'
 import { changeAndWait } from '../changes.ts'
 import type { FndClient } from '../client.ts'
-import { findApp, listSecrets, type Owner, requireFn, requireOwnerApp } from '../objects.ts'
+import {
+  findApp,
+  GroupNameError,
+  listSecrets,
+  type Owner,
+  requireFn,
+  requireOwnerApp,
+} from '../objects.ts'
 import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
@@ -120,6 +127,7 @@ async function requireInProject(path: string, hasApp: boolean, notFound: CliErro
     throw withHint(`${notFound.hint}; the project here cannot be read: ${error.message}`)
   }
   if (names !== undefined && (name === undefined || names.includes(name))) return
+  if (notFound instanceof GroupNameError) throw notFound
   if (name === undefined || (hasApp && notFound.hint?.startsWith('did you mean'))) throw notFound
   if (names === undefined || names.length === 0) {
     const advice =

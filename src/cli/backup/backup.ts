@@ -10,7 +10,9 @@ import {
 } from 'node:fs'
 import { dirname } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { ignoreCodes } from '../../base/errors.ts'
 import { fsyncDirSync } from '../../base/files/fsync.ts'
+import { shellWord } from '../../base/shell-word.ts'
 import type { CliCommand, Session } from '../session.ts'
 
 export function addBackup(program: CliCommand): void {
@@ -26,7 +28,10 @@ export function addBackup(program: CliCommand): void {
     .example('fnd backup /var/backups/fnd --force', 'overwrite the previous backup')
     .example('fnd backup - | gpg -e -r ops > fnd.gpg', 'encrypt the backup')
     .run(async (session, file: string | undefined, options: { force?: boolean }) => {
-      if (file && statSync(file, { throwIfNoEntry: false })?.isDirectory()) {
+      if (
+        file &&
+        ignoreCodes(['ENOENT', 'ENOTDIR', 'EACCES'], () => statSync(file).isDirectory())
+      ) {
         throw new CliError(options.force ? 'failed' : 'usage', `${file} is a directory`, {
           hint: 'name a file in it',
         })
@@ -108,7 +113,7 @@ function nameFrom(response: Response): string {
 /** Saves the backup atomically and durably, readable only by its owner. */
 async function save(session: Session, response: Response, path: string): Promise<number> {
   const draft = `${path}.part`
-  const file = openSync(draft, 'w', 0o600)
+  const file = await createDraft(draft, response)
   let bytes = 0
   let isSaved = false
   try {
@@ -126,6 +131,25 @@ async function save(session: Session, response: Response, path: string): Promise
   }
   fsyncDirSync(dirname(path))
   return bytes
+}
+
+async function createDraft(path: string, response: Response): Promise<number> {
+  try {
+    return openSync(path, 'w', 0o600)
+  } catch (cause) {
+    await response.body?.cancel()
+    const dir = dirname(path)
+    const { code = '' } = cause as NodeJS.ErrnoException
+    const elsewhere = 'name a file in another folder'
+    if (code === 'ENOENT') {
+      const hint = `create it with: mkdir -p ${shellWord(dir)}`
+      throw new CliError('failed', `there is no folder ${dir}`, { hint, cause })
+    }
+    if (code === 'ENOTDIR')
+      throw new CliError('failed', `${dir} is not a folder`, { hint: elsewhere, cause })
+    if (!['EACCES', 'EPERM', 'EROFS'].includes(code)) throw cause
+    throw new CliError('failed', `you may not write to ${dir}`, { hint: elsewhere, cause })
+  }
 }
 
 /** Continues after short writes, which occur when the disk is nearly full. */

@@ -5,7 +5,14 @@ import { fieldsOf } from '../../base/shape.ts'
 import { originText } from '../../model/log-origin.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { addTimeOptions } from '../flags/options.ts'
-import { findApp, findBareFn, requireApp, requireFn } from '../objects.ts'
+import {
+  explainGroup,
+  findApp,
+  findBareFn,
+  GroupNameError,
+  requireApp,
+  requireFn,
+} from '../objects.ts'
 import { plainText } from '../output/terminal-text.ts'
 import { tooOldError } from '../provenance.ts'
 import { hasCode } from '../server-errors.ts'
@@ -120,6 +127,7 @@ async function failureOf({ client }: Session, response: Response): Promise<CliEr
 
 /** Output outlives its function and its app, but their names do not. */
 function withDeletedHint(cause: CliError, target = ''): CliError {
+  if (cause instanceof GroupNameError) return cause
   const { reason, message, hint } = cause
   const app = hasCode(cause, 'fn-not-found') ? ` ${target.split('/')[0]}` : ''
   const kept = `if it was deleted, its output is still in: fnd logs${app}`
@@ -151,7 +159,10 @@ async function select({ client, terminal }: Session, target?: string): Promise<S
     const isAmbiguous = error instanceof CliError && error.reason === 'usage'
     if (app === undefined || !isAmbiguous) throw error
   })
-  if (found === undefined) return { app_id: (app ?? (await requireApp(client, target))).id }
+  if (found === undefined) {
+    const { id } = app ?? (await requireApp(client, target).catch(explainGroup(client, target)))
+    return { app_id: id }
+  }
   if (app !== undefined) {
     terminal.note(`showing ${found.app.name}/${target}; for the app, write ${target}/`)
   }

@@ -4,6 +4,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { pathsText, usersOf } from '../../../volumes/sharing-texts.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import type { FndClient } from '../../client.ts'
+import { explainGroup } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 
 export interface FoundVolume {
@@ -35,9 +36,10 @@ export async function requireVolume(
         hint: `name ${ofApp.join(' or ')}`,
       })
     }
-    throw new CliError('not-found', `${name} has no volume`, {
+    const missing = new CliError('not-found', `${name} has no volume`, {
       hint: 'list them with fnd volumes, or add one under volumes in its project or Compose file, or with: fnd fns update <app>/<service> --volume <path>',
     })
+    return explainGroup(client, name)(missing)
   }
   if (other !== undefined)
     throw new CliError('usage', `several apps have ${name}; write <app>/${name}`)

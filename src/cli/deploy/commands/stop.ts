@@ -7,7 +7,7 @@ import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import type { FndClient } from '../../client.ts'
 import { yesOption } from '../../confirm.ts'
-import { listFns, requireApp, requireFn } from '../../objects.ts'
+import { explainGroup, listFns, requireApp, requireFn } from '../../objects.ts'
 import { startInOrder, stopInOrder } from '../../ordered-switch.ts'
 import { checkServices } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
@@ -88,7 +88,7 @@ async function findTargets(
     const { app, fn } = await requireFn(client, target)
     return { app, fns: [fn] }
   }
-  const app = await requireApp(client, target)
+  const app = await requireApp(client, target).catch(explainGroup(client, target))
   const fns = await listFns(client, app.id)
   if (fns.length === 0) throw new CliError('not-found', `the app ${app.name} is empty`)
   return { app, fns }
