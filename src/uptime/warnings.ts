@@ -1,5 +1,4 @@
 /** Presents the states of services as warnings of `fnd status`. Pure. */
-import { notPassedText } from '../exec/readiness/health.ts'
 import type { Warning } from '../model/health.ts'
 import {
   type GroupState,
@@ -7,7 +6,7 @@ import {
   isCovered,
   primariesText,
 } from '../model/services/group-states.ts'
-import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
+import { isTrouble, notPassedText, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 
 export function serviceWarnings(services: readonly WireService[]): Warning[] {

@@ -23,9 +23,6 @@ const execBody = wireObject(
   'A one-off command.',
 )
 
-/** The command version that adds `workdir`. An older node would ignore it. */
-export const enterWorkdirSince = 12
-
 const enterBody = wireObject(
   {
     command: t.Optional(t.Array(word, { description: `${commandText} Default: a shell.` })),

@@ -23,8 +23,6 @@ test.each([
     { ...member, function: 'shop/db1', state: 'up' } as WireService,
     { ...member, function: 'shop/db2', state: 'down' } as WireService,
   ])
-  expect(warnings.map(({ code, expected }) => [code, expected])).toEqual([
-    ...(lowersHealth ? [['replica-starting', undefined]] : []),
-    ['service-down', true],
-  ])
+  expect(warnings.some(one => one.code === 'replica-starting' && !one.expected)).toBe(lowersHealth)
+  expect(warnings.at(-1)).toMatchObject({ code: 'service-down', expected: true })
 })

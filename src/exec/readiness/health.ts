@@ -1,6 +1,7 @@
 /** Runs a service's health command: often during its start, and at its interval afterwards. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { contain } from '../../base/faults.ts'
+import { notPassedText } from '../../model/services/state.ts'
 import type { Instance } from '../driver.ts'
 import { alive, type CheckOwner, livenessAfter } from './liveness.ts'
 import { findMissingProgram } from './missing-program.ts'
@@ -35,9 +36,6 @@ export interface HealthDeps {
   /** Whether the container may yet create a program that it lacks. */
   mayStillInstall(): boolean
 }
-
-/** Part of the reason of a failed start. Nodes report only that text, so it must not change. */
-export const notPassedText = 'did not pass'
 
 const startPauseMs = { min: 250, max: 2000 }
 /** A run just before the deadline still gets this long. */

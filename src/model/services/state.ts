@@ -40,3 +40,6 @@ export function serviceName(one: Described): string {
 export function serviceText(one: Described): string {
   return `${serviceName(one)} is ${one.state}: ${one.reason}`
 }
+
+/** In the reason of a start that its health command has failed. Peers send only that text. */
+export const notPassedText = 'did not pass'

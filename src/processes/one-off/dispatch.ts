@@ -6,15 +6,10 @@ import { sleep } from '../../base/time/wait.ts'
 import type { Download } from '../../cluster/link/peer-stream.ts'
 import type { Reservation } from '../../exec/memory/node-memory.ts'
 import { served, withoutRollout } from '../../model/deploys/rollout.ts'
+import { enterWorkdirSince } from '../../model/images/enter.ts'
 import { hasVolume } from '../../model/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import {
-  type EnterRequest,
-  type ExecEvent,
-  type ExecInput,
-  type ExecRequest,
-  enterWorkdirSince,
-} from '../../wire/exec.ts'
+import type { EnterRequest, ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
 import { findHere, locate, notRunningError, refusalOf } from '../enter/containers.ts'
 import {
   checkCommandCount,

@@ -68,8 +68,8 @@ export function prepareMappedFiles(storeDir: string): void {
  * SQLite and LMDB write to such a file through a memory map. If a write needs a new block on a full
  * disk, the kernel kills fnd with SIGBUS. A file with copy-on-write is emptied, because its content
  * matters only while a process has it open. Such a process, for example the `sqlite3` shell, holds
- * a lock on the file, which is then left for the next start. This process must not hold one: closing
- * the file would release it.
+ * a lock on the file, which is then left for the next start. This process must not hold one:
+ * closing the file would release it.
  */
 export function prepareMappedFile(path: string): void {
   if (!isOnBtrfs(dirname(path))) return

@@ -1,7 +1,8 @@
 /** `fnd exec` and `fnd enter`: run a command on the server, connected to this process's streams. */
 import { CliError, CommandExit } from '../../../base/cli-error.ts'
+import { enterWorkdirSince } from '../../../model/images/enter.ts'
 import { userPattern } from '../../../model/images/user.ts'
-import { type ExecEvent, type ExecRequest, enterWorkdirSince } from '../../../wire/exec.ts'
+import type { ExecEvent, ExecRequest } from '../../../wire/exec.ts'
 import type { RouteResponse } from '../../client.ts'
 import { reachesCommandVersion } from '../../deploy/old-servers/features.ts'
 import { fnArgumentHelp } from '../../flags/options.ts'
