@@ -27,9 +27,11 @@ test.each([
   ['true', ''],
 ])('after "%s", the files of a subvolume have "%s"', async (script, expected) => {
   using disk = new LoopDisk('btrfs', 256)
-  const volumesDir = join(disk.dir, 'volumes')
+  // A subvolume does inherit the compression of the subvolume around it.
+  const dataDir = join(disk.dir, 'data')
+  const volumesDir = join(dataDir, 'volumes')
   mkdirSync(join(volumesDir, 'scratch'), { recursive: true })
-  await $`sh -ec ${script}`.cwd(disk.dir)
+  await $`sh -ec ${script}`.cwd(dataDir)
   const dir = join(volumesDir, 'scratch/new')
   makeSubvolume(dir, volumesDir)
   writeFileSync(join(dir, 'file'), 'text')

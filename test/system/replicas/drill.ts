@@ -1,6 +1,7 @@
 /**
  * Runs examples/notes-replicated on three machines, and takes it through events while visitors add
  * notes. No acknowledged note may be lost, and writes must resume in time after the loss of a node.
+ * An event must restart no member that it spares.
  *
  * Start it with `scripts/replica-drill.ts [--events 30] [--kinds power-primary,drain]`. The kinds
  * take turns. `move` can only be the first event, and `restore` the last.

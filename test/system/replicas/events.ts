@@ -24,7 +24,7 @@ export interface Scene {
 
 export interface EventKind {
   readonly run: (scene: Scene) => Promise<unknown>
-  /** All members are down for a while, so the limit on the pause does not apply. */
+  /** Most members are down for a while, so the limit on the pause does not apply. */
   readonly stopsAll?: true
   /** The hosts whose members must not be restarted. */
   readonly spares?: (scene: Scene) => readonly Host[]
