@@ -1,21 +1,11 @@
 /** Tells a deploy which native code the nodes can load. */
+import { ownPlatform } from '../../base/own-platform.ts'
 import * as is from '../../base/shape.ts'
 import { inBody, nothing } from '../../cluster/link/formats.ts'
 import { joinLists, type PeerEndpoint, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { NodePlatform } from '../../wire/bundles.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
-
-let own: NodePlatform | undefined
-
-export function ownPlatform(): NodePlatform {
-  if (own === undefined) {
-    const { header } = process.report.getReport() as { header: { glibcVersionRuntime?: string } }
-    const libc = header.glibcVersionRuntime === undefined ? 'musl' : 'glibc'
-    own = { os: process.platform, cpu: process.arch, libc }
-  }
-  return own
-}
 
 export function platformsApi(
   ofAllNodes: (query: object) => Promise<NodePlatform[]>,

@@ -78,7 +78,7 @@ function hintFor({ os, cpu = '<x64 or arm64>', libc = 'glibc' }: Platform, isPac
   const elsewhere = "in CI or a container of the server's platform, or deploy an image"
   if (!isPackaged) return `build it ${elsewhere}`
   return (
-    `for prebuilt addons, run npm ci --os=${os} --cpu=${cpu} --libc=${libc}; ` +
+    `for prebuilt addons, pass --build or run npm ci --os=${os} --cpu=${cpu} --libc=${libc}; ` +
     `install those that compile or download at install time ${elsewhere}`
   )
 }

@@ -260,7 +260,8 @@ async function isPinnedToLocalImage(job: CodeJob, image: string): Promise<boolea
 async function fromFiles(job: CodeJob): Promise<FnCode> {
   const { session, fn, options } = job
   const path = resolve(fn.dir, fn.fields.code ?? '.')
-  if (options.build && packageOf(path) !== undefined) await buildProject(session, path, job.config)
+  if (options.build && packageOf(path) !== undefined)
+    await buildProject(session, path, job.config, options.platforms)
   else if (fn.fields.runtime !== undefined && !options.isDry) await installPackages(fn.dir)
   const content = isBundleDir(path) ? readBundleDir(path) : await bundleUnlessPending(job, path)
   if (content === undefined) return { code: { image: pendingImage }, annotations: {} }

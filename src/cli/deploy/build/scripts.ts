@@ -5,6 +5,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { manifestOf } from '../../../bundler/trace/package-json.ts'
 import { runTool } from '../../project/run-tool.ts'
 import type { Session } from '../../session.ts'
+import { type AddonJob, addPrebuiltAddons } from './prebuilt-addons.ts'
 
 type Command = readonly [string, ...string[]]
 
@@ -56,11 +57,12 @@ export function packageOf(path: string): string | undefined {
 /** Config that describes the server's files, and would break the tools on this machine. */
 const serverPaths = /^(?:PATH|HOME|TMPDIR|LD_\w+)$/
 
-/** The install and the build see `config` as variables. */
+/** The install and the build see `config` as variables. Without `platforms`, it will run here. */
 export async function buildProject(
   { terminal, host }: Session,
   path: string,
   config: Readonly<Record<string, string>>,
+  platforms?: AddonJob['platforms'],
 ): Promise<void> {
   const dir = packageOf(path)
   if (dir === undefined) {
@@ -74,6 +76,11 @@ export async function buildProject(
   const { NODE_ENV, ...installEnv } = env
   for (const step of buildSteps(dir)) {
     terminal.note(`running: ${step.command.join(' ')}`)
-    await runTool(step.command, step.dir, step.command[1] === 'run' ? env : installEnv)
+    const isInstall = step.command[1] !== 'run'
+    await runTool(step.command, step.dir, isInstall ? installEnv : env)
+    // This comes before the build, which may copy the packages into its output.
+    if (isInstall && platforms !== undefined) {
+      await addPrebuiltAddons(terminal, { dir, root: step.dir, env: installEnv, platforms })
+    }
   }
 }

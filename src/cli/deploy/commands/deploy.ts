@@ -217,6 +217,7 @@ export async function prepareDeploy(
       session,
       path ?? '.',
       configOf(options),
+      options.platforms,
     )
   }
   // A build changes the watched files, so it runs only once.
