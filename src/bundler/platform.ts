@@ -86,6 +86,27 @@ export function isExecutableFile(file: FileFacts, platform = process.platform): 
   return isLikely && ['#!', '\x7fELF'].some(mark => file.start().startsWith(mark))
 }
 
+/**
+ * The mode that a local file or directory gets on the server. Windows reports each as writable by
+ * all and executable by none, so that other users could not enter a directory.
+ */
+export function modeOnServer(
+  mode: number,
+  isExecutable: () => boolean,
+  platform = process.platform,
+): number {
+  if (platform !== 'win32') return mode
+  return isExecutable() ? 0o755 : 0o644
+}
+
+/** Throws `CliError` for a name that Windows would take for a hidden stream of another file. */
+export function checkLocalName(path: string, platform = process.platform): void {
+  if (platform !== 'win32' || !path.includes(':')) return
+  throw new CliError('failed', `Windows cannot store ${path}, because its name has a colon`, {
+    hint: 'run this command on Linux or in WSL 2',
+  })
+}
+
 /** On Windows, `node_modules/.bin` holds scripts instead of links. Returns what one starts. */
 export function shimTarget(script: string): string | undefined {
   return /"\$basedir(?:_win)?\/(\.\.\/[^"\r\n]+)" +"\$@"/.exec(script)?.[1]

@@ -2,11 +2,13 @@
 import { expect, test } from 'bun:test'
 import { defaultReason, ignoreRules } from '../../src/bundler/directory/rules.ts'
 import {
+  checkLocalName,
   commonRoot,
   isBelow,
   isExecutableFile,
   isMiscased,
   isWithin,
+  modeOnServer,
   programLaunch,
   relativePath,
   shellLaunch,
@@ -78,6 +80,18 @@ test('without execute bits, the content decides', () => {
   expect(is('C:\\a\\node_modules\\b\\bin\\b.js', '#!/usr/bin/env node')).toBe(true)
   expect(is('C:\\a\\LICENSE', 'MIT')).toBe(false)
   expect(is('/a/start.sh', '#!/bin/sh', 'darwin')).toBe(false)
+})
+
+test('files from Windows get the usual modes of Linux, and others keep theirs', () => {
+  expect(modeOnServer(0o666, () => true, 'win32')).toBe(0o755)
+  expect(modeOnServer(0o666, () => false, 'win32')).toBe(0o644)
+  expect(modeOnServer(0o600, () => true, 'darwin')).toBe(0o600)
+})
+
+test('only Windows cannot store a name with a colon', () => {
+  expect(() => checkLocalName('logs/12:00.txt', 'win32')).toThrow('cannot store logs/12:00.txt')
+  expect(() => checkLocalName('logs/12.txt', 'win32')).not.toThrow()
+  expect(() => checkLocalName('logs/12:00.txt', 'darwin')).not.toThrow()
 })
 
 test('the script that replaces a link in node_modules/.bin names its program', () => {

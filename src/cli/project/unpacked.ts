@@ -3,7 +3,7 @@
 import { chmodSync, lstatSync, mkdirSync, readdirSync, readlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import type { BundleContent, BundleFile, BundleLink } from '../../bundler/bundle.ts'
-import { relativePath, slashed } from '../../bundler/platform.ts'
+import { checkLocalName, relativePath, slashed } from '../../bundler/platform.ts'
 import { isExecutableAt } from '../../bundler/script.ts'
 import { parseManifest } from '../../model/manifests/manifest.ts'
 import { treeFilesMax } from '../../model/objects.ts'
@@ -18,7 +18,7 @@ export async function unpackBundle(
   mkdirSync(dir, { recursive: true })
   // A tree may have as many directories as files.
   const limits = { bytesMax: Number.MAX_SAFE_INTEGER, filesMax: 2 * treeFilesMax }
-  await unpack(tar, dir, { ...limits, allowedLinks })
+  await unpack(tar, dir, { ...limits, allowedLinks, checkName: checkLocalName })
   for (const file of pathsBelow(dir)) {
     const stat = lstatSync(file)
     if (stat.isFile()) chmodSync(file, stat.mode | 0o200)

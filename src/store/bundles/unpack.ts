@@ -7,6 +7,7 @@
 import { constants } from 'node:fs'
 import { chmod, type FileHandle, mkdir, open, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/files/fsync.ts'
 import { type ReadEntry, readTar } from '../../base/streams/tar.ts'
@@ -25,6 +26,8 @@ export interface BundleLimits {
   readonly allowedLinks?: 'system' | 'all'
   /** The tree comes from another node or a backup, so rules of later releases do not apply. */
   readonly wasAccepted?: boolean
+  /** Throws `CliError` for a path that this machine cannot store. */
+  readonly checkName?: (path: string) => void
 }
 
 export interface UnpackResult {
@@ -138,6 +141,7 @@ class Unpacker {
     const path = entryPath(header.name)
     const quotedName = JSON.stringify(header.name.slice(0, 200))
     if (path === undefined) throw invalid(`the path ${quotedName} does not stay inside the bundle`)
+    this.#limits.checkName?.(path)
     if (header.type === 'directory') return this.#makeDir(path, quotedName)
     if (header.type === 'symlink') return this.#addLink(path, header.linkname ?? '', quotedName)
     if (header.type !== 'file') {
@@ -236,7 +240,7 @@ function parent(path: string): string {
 
 /** Errors of the file system have a code; all others come from the tar library. */
 function asFndError(cause: unknown): unknown {
-  if (cause instanceof FndError) return cause
+  if (cause instanceof FndError || cause instanceof CliError) return cause
   const { code, message, syscall } = cause as NodeJS.ErrnoException
   if (code === 'ENOSPC' || code === 'EDQUOT') return new FndError('disk-full', { cause })
   if (message === 'Header exceeds max size') return invalid(tooMuchHeaderData)

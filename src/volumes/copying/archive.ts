@@ -102,7 +102,13 @@ export async function unpackInto(
   chunks: AsyncIterable<Uint8Array>,
   dir: string,
   admit?: (bytes: number) => void | Promise<void>,
-  { withOwners = false, isImage = false, isExact = false, idOffsets = { uid: 0, gid: 0 } } = {},
+  {
+    withOwners = false,
+    isImage = false,
+    isExact = false,
+    idOffsets = { uid: 0, gid: 0 },
+    checkName = (_name: string): void => undefined,
+  } = {},
 ): Promise<void> {
   const links: [target: Buffer, path: Buffer, header: TarHeader][] = []
   const closedDirs: [path: Buffer, mode: number][] = []
@@ -125,6 +131,7 @@ export async function unpackInto(
   for await (const { header, content } of readTar(chunks)) {
     const { type, size, mtime } = header
     const { name, target } = namesOf(header)
+    checkName(header.name)
     const path = pathOf(name)
     await admit?.(isExact ? 4096 : Math.max(size, 4096))
     const parent = bytesOf(dirname(path.toString('latin1')))

@@ -5,6 +5,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { basename, dirname, join, posix, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
+import { checkLocalName } from '../../../bundler/platform.ts'
 import { namedVolumesSince } from '../../../model/volume.ts'
 import { unpackInto } from '../../../volumes/copying/archive.ts'
 import { describeChange } from '../../../volumes/copying/outcome.ts'
@@ -110,11 +111,11 @@ async function receive(tar: AsyncIterable<Uint8Array>, target: string): Promise<
   const isDirectory = statSync(target, { throwIfNoEntry: false })?.isDirectory()
   const draft = await mkdtemp(join(isDirectory ? target : dirname(target), '.fnd-'))
   try {
-    await unpackInto(tar, draft)
+    await unpackInto(tar, draft, undefined, { checkName: checkLocalName })
     return mergeInto(draft, target, [])
   } catch (cause) {
     const { code, detail, message } = Object(cause)
-    if (code === 'ECONNRESET') throw cause
+    if (code === 'ECONNRESET' || cause instanceof CliError) throw cause
     throw new CliError('failed', `cannot copy to ${target}: ${detail ?? message}`, { cause })
   } finally {
     await rm(draft, { recursive: true, force: true })

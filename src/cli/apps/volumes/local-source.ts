@@ -4,6 +4,8 @@ import { existsSync, lstatSync, readdirSync } from 'node:fs'
 import { CliError } from '../../../base/cli-error.ts'
 import { findLogSuffixes, isDatabase } from '../../../base/files/sqlite-file.ts'
 import type { TarEntry, TarHeader } from '../../../base/streams/tar.ts'
+import { modeOnServer } from '../../../bundler/platform.ts'
+import { isExecutableAt } from '../../../bundler/script.ts'
 import { entriesOfPath, packEntries } from '../../../volumes/copying/archive.ts'
 
 export class LocalSource {
@@ -56,8 +58,10 @@ export class LocalSource {
       )
       for await (const entry of entries) {
         const { header, content } = entry
-        if (content) this.#sent.set(this.#path + header.name.slice(this.#name.length), header)
-        yield entry
+        const path = this.#path + header.name.slice(this.#name.length)
+        if (content) this.#sent.set(path, header)
+        const mode = modeOnServer(header.mode ?? 0, () => !content || isExecutableAt(path, 0))
+        yield { ...entry, header: { ...header, mode } }
       }
     }
     this.changed = this.#findChanged()
