@@ -17,11 +17,26 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs'
-import { createRequire } from 'node:module'
 import { dirname, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { BunPlugin } from 'bun'
 import manifest from './package.json' with { type: 'json' }
+import { packageFile } from './scripts/build/package-files.ts'
+import {
+  bunOf,
+  cxxFolders,
+  extensionOf,
+  lmdbAddonOf,
+  type Machine,
+  machineOf,
+  outputName,
+  releasedTargets,
+  runsOn,
+  sourcePattern,
+  type Target,
+  targetFor,
+  targetsOn,
+} from './scripts/build/targets.ts'
 import { bundleConsole } from './src/api/console/bundle.ts'
 import { preloadSource } from './src/runtime/fixes/source.ts'
 import { nodeSources } from './src/runtime/on-node/source.ts'
@@ -35,123 +50,41 @@ const runtimeMain = 'src/runtime/main.ts'
 const volumeThread = 'src/volumes/disk/thread.ts'
 const diskThread = 'src/store/disk/thread.ts'
 
-type Libc = 'glibc' | 'musl'
-type Cpu = 'x64' | 'arm64'
-
-export interface Target {
-  readonly name: string
-  readonly os: 'linux' | 'darwin' | 'windows'
-  readonly cpu: Cpu
-  readonly libc?: Libc
-  /** Built from src/client.ts, without the server. */
-  readonly isClient?: boolean
-}
-
-/** What a release holds. */
-const released: readonly Target[] = [
-  { name: 'linux-x64', os: 'linux', cpu: 'x64', libc: 'glibc' },
-  { name: 'linux-arm64', os: 'linux', cpu: 'arm64', libc: 'glibc' },
-  { name: 'linux-x64-musl', os: 'linux', cpu: 'x64', libc: 'musl' },
-  { name: 'linux-arm64-musl', os: 'linux', cpu: 'arm64', libc: 'musl' },
-  { name: 'darwin-arm64', os: 'darwin', cpu: 'arm64', isClient: true },
-  { name: 'darwin-x64', os: 'darwin', cpu: 'x64', isClient: true },
-  { name: 'windows-x64', os: 'windows', cpu: 'x64', isClient: true },
-]
-
-/** `client` is the client for this machine, with which the tests run that entry point. */
-function allTargets(): readonly Target[] {
-  return [...released, { ...hostTarget(), name: 'client', isClient: true }]
-}
-
-function extensionOf({ os }: Target): string {
-  return os === 'windows' ? '.exe' : ''
-}
-
-export function hostTarget(): Target {
-  const report = process.report.getReport() as { header: { glibcVersionRuntime?: string } }
-  const libc: Libc = report.header.glibcVersionRuntime === undefined ? 'musl' : 'glibc'
-  const found = released.find(target => target.cpu === process.arch && target.libc === libc)
-  if (process.platform !== 'linux' || found === undefined) {
-    throw new Error(`fnd runs on Linux on x64 or arm64, not on ${process.platform} ${process.arch}`)
-  }
-  return found
-}
-
-/** Where fnd is another project's dependency, its own dependencies may lie further up. */
-function installedAt(name: string): string {
-  const folders = createRequire(import.meta.path).resolve.paths(name) ?? []
-  const found = folders.map(folder => join(folder, name)).find(path => existsSync(path))
-  return found ?? join(root, 'node_modules', name)
-}
-
-function installedVersion(name: string): string {
-  const path = join(installedAt(name), 'package.json')
-  return (JSON.parse(readFileSync(path, 'utf8')) as { version: string }).version
-}
-
-/**
- * The folder of an npm package of another platform, which `npm install` leaves out: fetched with
- * npm, in the version of `sibling`, and kept under node_modules/.cache.
- */
-function foreignPackage(name: string, sibling: string): string {
-  const installed = installedAt(name)
-  if (existsSync(join(installed, 'package.json'))) return installed
-  const version = installedVersion(sibling)
-  const folder = join(root, 'node_modules/.cache/fnd-build', `${name}-${version}`)
-  if (existsSync(folder)) return folder
-  const partial = `${folder}.partial`
-  rmSync(partial, { recursive: true, force: true })
-  mkdirSync(partial, { recursive: true })
-  const archive = execFileSync('npm', ['pack', '--silent', `${name}@${version}`], {
-    cwd: partial,
-    encoding: 'utf8',
-  }).trim()
-  execFileSync('tar', ['-xzf', archive, '--strip-components=1'], { cwd: partial })
-  rmSync(join(partial, archive))
-  renameSync(partial, folder)
-  return folder
-}
-
-/** The Bun that runs the program; `undefined` stands for the one that runs this build. */
-function runtimeOf(target: Target): string | undefined {
-  const host = hostTarget()
-  if (target.cpu === host.cpu && target.libc === host.libc) return undefined
-  const cpu = target.cpu === 'arm64' ? 'aarch64' : 'x64'
-  const name = `@oven/bun-${target.os}-${cpu}${target.libc === 'musl' ? '-musl' : ''}`
-  return join(foreignPackage(name, 'bun'), 'bin', `bun${extensionOf(target)}`)
+export function thisMachine(): Machine {
+  const { header } = process.report.getReport() as { header: { glibcVersionRuntime?: string } }
+  return machineOf(process.platform, process.arch, header.glibcVersionRuntime !== undefined)
 }
 
 /**
  * The C++ runtime that the addon needs and that a machine with nothing but libc lacks. On musl,
  * Bun itself is linked to it, so that the machine has it or cannot run the program at all.
  */
-function cxxLibraries(target: Target): EmbeddedLibrary[] {
+function cxxLibraries(target: Target, host: Machine): EmbeddedLibrary[] {
   if (target.libc === 'musl') return []
-  const triple = target.cpu === 'arm64' ? 'aarch64-linux-gnu' : 'x86_64-linux-gnu'
-  const isHost = target.name === hostTarget().name
-  const folders = isHost
-    ? [`/usr/lib/${triple}`, `/lib/${triple}`, '/usr/lib64', '/usr/lib']
-    : [`/usr/lib/${triple}`, `/usr/${triple}/lib`]
   const wanted = [
     { soname: 'libgcc_s.so.1', symbol: '_Unwind_Resume' },
     { soname: 'libstdc++.so.6', symbol: '__cxa_end_catch' },
   ]
-  return wanted.flatMap(({ soname, symbol }) => {
-    const folder = folders.find(candidate => existsSync(join(candidate, soname)))
-    if (folder !== undefined) return [{ soname, symbol, path: realpathSync(join(folder, soname)) }]
-    console.error(`warning: ${soname} not found; machines without it will not run this build`)
-    return []
+  const found = wanted.flatMap(({ soname, symbol }) => {
+    const folder = cxxFolders(target, host).find(one => existsSync(join(one, soname)))
+    return folder === undefined ? [] : { soname, symbol, path: realpathSync(join(folder, soname)) }
   })
+  if (found.length === wanted.length) return found
+  console.error(
+    `note: this machine has no C++ runtime for ${target.name}, so the server needs its own. ` +
+      'Debian and Ubuntu always have it (libstdc++6).',
+  )
+  return []
 }
 
 /** The text of a module that hands lmdb its addon out of the executable. */
-function addonModule(target: Target): string {
-  const folder = foreignPackage(`@lmdb/lmdb-linux-${target.cpu}`, 'lmdb')
-  const libraries = cxxLibraries(target)
+async function addonModule(target: Target, host: Machine): Promise<string> {
+  const addon = await packageFile(lmdbAddonOf(target), 'lmdb')
+  const libraries = cxxLibraries(target, host)
   const asset = (path: string) => `${JSON.stringify(path)} with { type: 'file' }`
   return [
     `import { loadEmbeddedAddon } from ${JSON.stringify(join(root, 'src/store/disk/lmdb-addon.ts'))}`,
-    `import addon from ${asset(join(folder, `node.napi.${target.libc}.node`))}`,
+    `import addon from ${asset(addon)}`,
     ...libraries.map(({ path }, index) => `import library${index} from ${asset(path)}`),
     'const libraries = [',
     ...libraries.map(
@@ -164,7 +97,8 @@ function addonModule(target: Target): string {
 }
 
 /** Native parts of packages: LMDB's is embedded, those that only give speed are left out. */
-function nativePlugin(target: Target): BunPlugin {
+async function nativePlugin(target: Target, host: Machine): Promise<BunPlugin> {
+  const addon = await addonModule(target, host)
   return {
     name: 'native',
     setup(build) {
@@ -172,7 +106,7 @@ function nativePlugin(target: Target): BunPlugin {
         return { path: 'lmdb-addon', namespace: 'native' }
       })
       build.onLoad({ filter: /^lmdb-addon$/, namespace: 'native' }, () => {
-        return { contents: addonModule(target), loader: 'js', resolveDir: root }
+        return { contents: addon, loader: 'js', resolveDir: root }
       })
       build.onResolve({ filter: /^(msgpackr-extract|cpu-features)$|sshcrypto\.node$/ }, args => {
         return { path: args.path, namespace: 'native-absent' }
@@ -247,8 +181,7 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
     name: 'programs',
     setup(build) {
       for (const [path, contents] of Object.entries(modules)) {
-        const filter = new RegExp(`/${path.replaceAll('.', '\\.')}$`)
-        build.onLoad({ filter }, () => ({ contents, loader: 'js' }))
+        build.onLoad({ filter: sourcePattern(path) }, () => ({ contents, loader: 'js' }))
       }
     },
   }
@@ -265,7 +198,7 @@ async function consolePlugin(): Promise<BunPlugin> {
   return {
     name: 'console',
     setup(build) {
-      build.onLoad({ filter: /\/src\/api\/console\/files\.ts$/ }, () => ({
+      build.onLoad({ filter: sourcePattern('src/api/console/files.ts') }, () => ({
         contents,
         loader: 'js',
       }))
@@ -299,6 +232,8 @@ export interface BuildOptions {
   readonly entry: string
   readonly outfile: string
   readonly target: Target
+  /** The machine that builds. Tests and benchmarks name another, to get what it would make. */
+  readonly host: Machine
   /** Makes a build that stands for a later version of fnd, to try upgrades with. */
   readonly commandVersion?: number
   /** Makes a build whose scale hint runs on a faster clock. */
@@ -306,8 +241,8 @@ export interface BuildOptions {
 }
 
 export async function build(options: BuildOptions): Promise<void> {
-  const { entry, outfile, target, commandVersion, scaleSpeed = 1 } = options
-  const runtime = runtimeOf(target)
+  const { entry, outfile, target, host, commandVersion, scaleSpeed = 1 } = options
+  const runtime = runsOn(target, host) ? undefined : await packageFile(bunOf(target), 'bun')
   const suffix = commandVersion === undefined ? '' : `+commands.${commandVersion}`
   const programs = await programsPlugin(target)
   const { os, cpu, isClient } = target
@@ -335,7 +270,9 @@ export async function build(options: BuildOptions): Promise<void> {
         FND_SCALE_SPEED: String(scaleSpeed),
         'process.env.NODE_ENV': JSON.stringify('production'),
       },
-      plugins: isClient ? [programs] : [nativePlugin(target), programs, await consolePlugin()],
+      plugins: isClient
+        ? [programs]
+        : [await nativePlugin(target, host), programs, await consolePlugin()],
       compile: {
         outfile: partial,
         // What lies in the directory where fnd is started must not change what it does.
@@ -361,7 +298,7 @@ export async function build(options: BuildOptions): Promise<void> {
   }
 }
 
-async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
+export async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
   const { outfile, target } = options
   const startedMs = performance.now()
   await build({ entry: join(root, target.isClient ? 'src/client.ts' : 'src/main.ts'), ...options })
@@ -371,7 +308,7 @@ async function buildFnd(options: Omit<BuildOptions, 'entry'>): Promise<void> {
 }
 
 /** Writes the executables, a package for each with glibc, the other files, and checksums. */
-async function release(dir: string, chosen: readonly Target[]): Promise<void> {
+async function release(dir: string, chosen: readonly Target[], host: Machine): Promise<void> {
   const { makeDeb, monitoringFiles } = await import('./packaging/deb.ts')
   const { version } = manifest
   const names: string[] = []
@@ -383,7 +320,7 @@ async function release(dir: string, chosen: readonly Target[]): Promise<void> {
   for (const target of chosen) {
     const name = `fnd-${version}-${target.name}${extensionOf(target)}`
     const executable = join(dir, name)
-    await buildFnd({ outfile: executable, target })
+    await buildFnd({ outfile: executable, target, host })
     // The plain file stays for the Dockerfile, and for the install scripts of earlier releases.
     names.push(name)
     write(`${name}.gz`, Bun.gzipSync(readFileSync(executable), { library: 'libdeflate' }))
@@ -424,11 +361,12 @@ if (import.meta.main) {
       'scale-speed': { type: 'string' },
     },
   })
-  const host = hostTarget()
-  const targets = allTargets()
-  const target =
-    targets.find(({ name }) => name === (values.target ?? host.name)) ??
+  const host = thisMachine()
+  const targets = targetsOn(host)
+  const named = targets.find(({ name }) => name === values.target)
+  if (named === undefined && values.target !== undefined) {
     usage(`--target is one of ${targets.map(({ name }) => name).join(', ')}`)
+  }
   const commandVersion = Number(values['command-version'] ?? 0)
   if (!Number.isSafeInteger(commandVersion) || commandVersion < 0 || commandVersion > 255) {
     usage('--command-version is a whole number up to 255')
@@ -436,15 +374,16 @@ if (import.meta.main) {
   const scaleSpeed = Number(values['scale-speed'] ?? 1)
   if (!(scaleSpeed >= 1)) usage('--scale-speed is a number from 1')
   if (values.release === undefined) {
-    const suffix = target.name === host.name ? '' : `-${target.name}${extensionOf(target)}`
-    const outfile = resolve(values.outfile ?? join(root, 'dist', `fnd${suffix}`))
+    const target = named ?? targetFor(host)
     await buildFnd({
-      outfile,
+      outfile: resolve(values.outfile ?? join(root, 'dist', outputName(target, host))),
       target,
+      host,
       scaleSpeed,
       ...(commandVersion === 0 ? {} : { commandVersion }),
     })
   } else if (values.outfile !== undefined || commandVersion > 0 || scaleSpeed > 1) {
     usage('--release takes none of --outfile, --command-version and --scale-speed')
-  } else await release(resolve(values.release), values.target === undefined ? released : [target])
+  } else
+    await release(resolve(values.release), named === undefined ? releasedTargets : [named], host)
 }

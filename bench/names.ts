@@ -1,6 +1,7 @@
 /** The programs that `npm run bench -- NAME` starts. Each is in `bench/NAME.ts`. */
 export const benchmarks: Readonly<Record<string, string>> = {
   apps: 'requests to a web app',
+  bytecode: 'what a server loses if another system built it',
   'catch-up': 'how long a new node takes to catch up',
   cluster: 'replicated writes, against etcd',
   cold: 'cold starts of functions',

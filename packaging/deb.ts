@@ -34,7 +34,7 @@ export async function makeDeb({ executable, version, architecture }: DebOptions)
   const units = Object.entries(unitsFor(packagedExecutable))
   const data = [
     fileOf(packagedExecutable, readFileSync(executable), 0o755),
-    ...units.map(([name, text]) => fileOf(join(packagedUnitDir, name), text)),
+    ...units.map(([name, text]) => fileOf(`${packagedUnitDir}/${name}`, text)),
     ...monitoringFiles.map(name => fileOf(`/usr/share/fnd/${name}`, own(name))),
     fileOf('/usr/share/doc/fnd/copyright', own('../LICENSE')),
     fileOf('/usr/share/doc/fnd/changelog.gz', gzipSync(own('../CHANGELOG.md'), { level: 9 })),

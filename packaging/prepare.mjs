@@ -13,7 +13,7 @@ const { npm_config_global_prefix: prefix, _PACOTE_NO_PREPARE_: isInnerInstall } 
 const clone = process.cwd()
 
 if (prefix && !isInnerInstall && basename(clone).startsWith('git-clone')) {
-  const destination = join(prefix, 'lib/node_modules/fnd')
+  const destination = join(prefix, process.platform === 'win32' ? '' : 'lib', 'node_modules/fnd')
   if (existsSync(destination) && realpathSync(destination) === clone) {
     unlinkSync(destination)
     mkdirSync(destination)

@@ -4,12 +4,11 @@
  * package, so that is searched too. This file is plain Node, because it runs before Bun.
  */
 
-import { spawn } from 'node:child_process'
 import { existsSync, statSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { constants } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { handOver } from './hand-over.mjs'
+import { bunFiles } from './host.mjs'
 
 /** If fnd is a dependency of another project, Bun may be in a parent directory. */
 const moduleFolders = createRequire(import.meta.url).resolve.paths('bun')
@@ -21,32 +20,13 @@ function isExecutable(path) {
   return existsSync(path) && statSync(path).size > executableBytesMin
 }
 
-function isMusl() {
-  if (process.platform !== 'linux') return false
-  return process.report.getReport().header.glibcVersionRuntime === undefined
+const { platform, arch } = process
+const isMusl =
+  platform === 'linux' && process.report.getReport().header.glibcVersionRuntime === undefined
+const bun = moduleFolders
+  .flatMap(modules => bunFiles(platform, arch, isMusl).map(file => join(modules, file)))
+  .find(isExecutable)
+if (bun === undefined) {
+  throw new Error(`Bun for ${platform} ${arch} is missing from node_modules. Run: npm install`)
 }
-
-export function bunPath() {
-  const cpu = process.arch === 'arm64' ? 'aarch64' : process.arch
-  const platform = `bun-${process.platform}-${cpu}`
-  const packages = isMusl() ? [`${platform}-musl`] : [platform]
-  const paths = moduleFolders.flatMap(modules => [
-    join(modules, 'bun', 'bin', 'bun.exe'),
-    ...packages.map(name => join(modules, '@oven', name, 'bin', 'bun')),
-  ])
-  const found = paths.find(isExecutable)
-  if (found === undefined) {
-    throw new Error(`Bun for ${platform} is missing from node_modules. Run: npm install`)
-  }
-  return found
-}
-
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  const child = spawn(bunPath(), process.argv.slice(2), { stdio: 'inherit' })
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
-    process.on(signal, () => child.kill(signal))
-  }
-  child.on('exit', (code, signal) => {
-    process.exitCode = signal === null ? (code ?? 1) : 128 + (constants.signals[signal] ?? 0)
-  })
-}
+handOver(bun, process.argv.slice(2))

@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { npmLaunch } from './host.mjs'
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
 
@@ -27,16 +28,12 @@ function isInstalled() {
 }
 
 if (!isInstalled()) {
-  const { status } = spawnSync(
-    'npm',
-    ['install', '--no-save', '--ignore-scripts', '--no-audit', '--no-fund'],
-    {
-      cwd: root,
-      stdio: ['ignore', 2, 2],
-    },
-  )
+  const flags = ['--no-save', '--ignore-scripts', '--no-audit', '--no-fund']
+  const { file, args, shell } = npmLaunch(['install', ...flags], process.platform)
+  const { status, error } = spawnSync(file, args, { cwd: root, shell, stdio: ['ignore', 2, 2] })
+  if (error !== undefined) console.error(`cannot start npm: ${error.message}`)
   process.exitCode = status ?? 1
   // Only Bun's install script is run: it moves the executable to where `npx bun` expects it.
   if (status === 0)
-    spawnSync('node', ['node_modules/bun/install.js'], { cwd: root, stdio: 'ignore' })
+    spawnSync(process.execPath, ['node_modules/bun/install.js'], { cwd: root, stdio: 'ignore' })
 }

@@ -51,3 +51,38 @@ jobs:
       - name: Run every test
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         run: .ci/run --all
+
+  client:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
+      - name: Build the client and a server
+        run: |
+          npm run build
+          npm run build -- --target linux-x64
+      - name: Run the client
+        run: |
+          dist/fnd --version
+          dist/fnd init service '.tmp/new é/shop'
+          test -f '.tmp/new é/shop/app.yaml'
+          dist/fnd dev 2> .tmp/refusal || test $? = 2
+          grep 'only on Linux' .tmp/refusal
+      - name: Install it with npm
+        run: npm install --global --ignore-scripts "./$(npm pack --silent)"
+      # On Windows, PowerShell starts it through another of npm's shims than bash does.
+      - name: Run the installed command
+        shell: pwsh
+        run: fnd --version

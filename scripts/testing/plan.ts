@@ -46,9 +46,11 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   'api/projects': ['long/projects', 'docker/projects', 'manual/staging'],
   backup: ['cluster/restore-faults', 'manual/recovery', 'restore-released', 'faults/data'],
   base: ['system/injection/', 'faults/containment'],
-  bundler: ['system/node/samples', 'long/forms', 'long/platforms', 'shared/zoo'],
+  bundler: ['system/node/samples', 'long/forms', 'long/platforms', 'shared/zoo', 'windows/client'],
   cli: ['system/cli/', 'system/client.', 'manual/commands', 'system/guide', 'faults/daily'],
   'cli/compose': ['system/compose/', 'shared/compose', 'faults/compose', 'faults/meaning'],
+  'cli/apps/volumes': ['windows/client'],
+  'cli/deploy/build': ['node/prebuilt-addons'],
   'cli/deploy': ['docker/builds', 'docker/deploy-image', 'compose/overlaps', 'faults/deploys'],
   'cli/service': ['system/service/', 'upgrade/way-back'],
   cluster: ['cluster/members', 'cluster/join-machines', 'cluster/wiped', 'rolling-upgrade'],
@@ -132,7 +134,7 @@ export const sandboxedFiles = new RegExp(
  * machine without a network.
  */
 export const ownNetworkFiles =
-  /^test\/system\/(tools\/|node\/|compose\/|console\/|clients\/|recipes\/(?!domain))/
+  /^test\/system\/(tools\/|windows\/client|node\/|compose\/|console\/|clients\/|recipes\/(?!domain))/
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
 export const unbatchedFiles: readonly string[] = [

@@ -1,3 +1,4 @@
+import { fileURLToPath } from 'node:url'
 import { assert } from '../base/errors.ts'
 
 /** The runtime as one script. In the executable, `build.ts` replaces this with the built text. */
@@ -6,7 +7,7 @@ export function runtimeSource(): Promise<string> {
 }
 
 export async function scriptOf(main: URL, target: 'bun' | 'node' = 'bun'): Promise<string> {
-  const built = await Bun.build({ entrypoints: [main.pathname], target })
+  const built = await Bun.build({ entrypoints: [fileURLToPath(main)], target })
   const [artifact] = built.outputs
   assert(artifact !== undefined, 'a build without errors has one output')
   return artifact.text()

@@ -1,6 +1,7 @@
 import { afterAll } from 'bun:test'
 import { join } from 'node:path'
-import { build, hostTarget } from '../../build.ts'
+import { build, thisMachine } from '../../build.ts'
+import { targetFor } from '../../scripts/build/targets.ts'
 import { temporaryDir } from './sample.ts'
 
 /**
@@ -12,6 +13,7 @@ export async function compileFixture(name: string): Promise<string> {
   afterAll(() => dir[Symbol.dispose]())
   const entry = join(import.meta.dir, 'fixtures', `${name}.ts`)
   const outfile = join(dir.path, name)
-  await build({ entry, outfile, target: hostTarget() })
+  const host = thisMachine()
+  await build({ entry, outfile, target: targetFor(host), host })
   return outfile
 }

@@ -4,12 +4,14 @@ import { $ } from 'bun'
 
 const cache = '/var/cache/fnd-tests'
 
-/** Arguments: the directory and the package. */
+/** Arguments: the directory, the package, and further options. */
 const installScript = `
-  [ -e "$1/installed" ] && exit
-  rm -rf "$1"
-  micromamba create -y -q -p "$1" -c conda-forge "$2"
-  touch "$1/installed"`
+  dir=$1
+  shift
+  [ -e "$dir/installed" ] && exit
+  rm -rf "$dir"
+  micromamba create -y -q -p "$dir" -c conda-forge "$@"
+  touch "$dir/installed"`
 
 /** Returns the path of the program. Its first use installs it from conda-forge. */
 export async function condaProgram(
@@ -20,11 +22,25 @@ export async function condaProgram(
 
 /** `spec` is the name of a package, with or without a version as in `nodejs=20`. */
 export async function condaBinDir(spec: string): Promise<string> {
-  const dir = `${cache}/conda-${spec.replace('=', '-')}`
+  return `${await install(`conda-${spec.replace('=', '-')}`, spec)}/bin`
+}
+
+/** Returns the directory of a package's build for Windows. `prefix` runs the installation. */
+export function condaWindowsDir(spec: string, prefix: readonly string[]): Promise<string> {
+  return install(`conda-win-64-${spec.replace('=', '-')}`, spec, ['--platform=win-64'], prefix)
+}
+
+async function install(
+  name: string,
+  spec: string,
+  flags: readonly string[] = [],
+  prefix: readonly string[] = [],
+): Promise<string> {
+  const dir = `${cache}/${name}`
   if (!existsSync(`${dir}/installed`)) {
     if (Bun.which('micromamba') === null) throw new Error(`install micromamba, to get ${spec}`)
     mkdirSync(cache, { recursive: true })
-    await $`flock -o ${dir}.lock sh -ec ${installScript} sh ${dir} ${spec}`
+    await $`${prefix} flock -o ${dir}.lock sh -ec ${installScript} sh ${dir} ${spec} ${flags}`
   }
-  return `${dir}/bin`
+  return dir
 }

@@ -27,11 +27,15 @@ export class BareMachine implements Disposable {
   readonly root = mkdtempSync(join(tmpdir(), 'fnd-bare-'))
   readonly #servers = new Set<Bun.Subprocess>()
 
-  constructor() {
+  /** With `system`, the machine is a copy of that root directory instead. */
+  constructor(program = binary, system?: string) {
     assert(existsSync(binary), 'dist/fnd is built: npm run build')
-    for (const library of librariesOf(binary)) this.#install(library, library)
-    this.#install(binary, '/app/fnd')
-    for (const folder of ['proc', 'dev', 'tmp']) mkdirSync(join(this.root, folder))
+    if (system !== undefined) execFileSync('cp', ['-a', `${system}/.`, this.root])
+    else for (const library of librariesOf(program)) this.#install(library, library)
+    this.#install(program, '/app/fnd')
+    for (const folder of ['proc', 'dev', 'tmp']) {
+      mkdirSync(join(this.root, folder), { recursive: true })
+    }
   }
 
   #install(source: string, place: string): void {

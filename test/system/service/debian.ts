@@ -41,16 +41,19 @@ const installScript = `
   truncate -s 0 "$draft/etc/machine-id"
   mv -T "$draft" "$TARGET"`
 
-/** Returns the root directory, which must not be changed. */
-export async function installDebian({ name, base, packages }: Debian): Promise<string> {
+/** Returns the root directory, which must not be changed. `prefix` runs the installation. */
+export async function installDebian(
+  { name, base, packages }: Debian,
+  prefix: readonly string[] = [],
+): Promise<string> {
   if (Bun.which('debootstrap') === null) throw new Error('debootstrap is missing: install it')
-  const baseDir = base === undefined ? '' : await installDebian(base)
+  const baseDir = base === undefined ? '' : await installDebian(base, prefix)
   const target = `${cache}/${name}-${Bun.hash(baseDir + packages).toString(16)}`
   const variables = { TARGET: target, NAME: name, BASE: baseDir, PACKAGES: packages }
   mkdirSync(cache, { recursive: true })
   // Test files run at the same time, and the first one installs for all.
   const { exitCode, stdout, stderr } =
-    await $`flock -o ${target}.lock unshare --mount sh -ec ${installScript}`
+    await $`${prefix} flock -o ${target}.lock unshare --mount sh -ec ${installScript}`
       .env({ ...process.env, ...variables, DEBIAN_FRONTEND: 'noninteractive', TMPDIR: '/tmp' })
       .quiet()
       .nothrow()

@@ -59,7 +59,31 @@ const server = Bun.serve({
 })
 const urlOf = (folder: string) => `${server.url}${folder}`
 
+/** As on GitHub, `latest` leads to a tag, and that to a signed address on another server. */
+const storage = Bun.serve({
+  hostname: '127.0.0.1',
+  port: 0,
+  fetch(request) {
+    const { searchParams } = new URL(request.url)
+    if (searchParams.get('sig') !== 'a+b=') return new Response('', { status: 403 })
+    return new Response(Bun.file(join(top, 'good', `${searchParams.get('file')}`)))
+  },
+})
+const releases = Bun.serve({
+  hostname: '127.0.0.1',
+  port: 0,
+  routes: {
+    '/releases/latest/download/:file': ({ params, url }) =>
+      Response.redirect(new URL(`/releases/download/v1.2.3/${params.file}`, url).href, 302),
+    '/releases/download/v1.2.3/:file': ({ params }) =>
+      Response.redirect(`${storage.url}assets/1?sig=a%2Bb%3D&file=${params.file}`, 302),
+  },
+})
+const releaseUrl = (path: string) => `${releases.url}releases/${path}`
+
 afterAll(async () => {
+  await releases.stop(true)
+  await storage.stop(true)
   await server.stop(true)
   rmSync(top, { recursive: true })
 })
@@ -109,6 +133,9 @@ test.each<[string, Given]>([
   ['linux-x64', { args: ['--dir=~/.local/bin', urlOf('good')] }],
   ['linux-x64', { libc: 'glibc 2.28', args: ['--client', urlOf('good/')] }],
   ['linux-x64', { args: [urlOf('plain')] }],
+  ['linux-x64', { args: [releaseUrl('download/v1.2.3')] }],
+  ['linux-x64', { args: [releaseUrl('latest/download')] }],
+  ['linux-x64', { args: [releaseUrl('latest/download')], tools: ['wget', 'sha256sum'] }],
   ['linux-arm64', { cpu: 'aarch64' }],
   ['linux-x64-musl', { libc: 'musl libc (x86_64)', tools: ['wget', 'sha256sum'] }],
   ['darwin-arm64', { os: 'Darwin', cpu: 'arm64', tools: ['curl', 'openssl'] }],
@@ -131,6 +158,7 @@ test.each<[string, Given]>([
   ['no executable for linux-arm64-musl', { cpu: 'aarch64', libc: 'musl libc' }],
   ['differs from SHA256SUMS', { args: [urlOf('damaged')] }],
   ['cannot get http', { args: [urlOf('missing')] }],
+  ['cannot get http', { args: [releaseUrl('download/v9.9.9')] }],
   ['neither curl nor wget', { tools: ['sha256sum'] }],
   ['cannot verify', { tools: ['curl'] }],
   ['cannot write to', { args: ['--dir', join(top, 'closed'), urlOf('good')] }],
