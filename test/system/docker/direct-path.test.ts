@@ -304,7 +304,7 @@ test('after a firewall is loaded, every new connection is relayed, and the docto
   await stack.connectDirectly('any')
   const [host = '', port] = (await user.json('fns show shop/db')).tcp[0].address.split(':')
   /** A pool opens its connections together. */
-  const connectAll = () =>
+  const connectAll = (): Promise<string[]> =>
     Promise.all([
       ...['db', 'db', 'db', 'any', 'any'].map(name => stack.connect(name)('who')),
       stack.connect(host, Number(port))('who'),
@@ -314,7 +314,7 @@ test('after a firewall is loaded, every new connection is relayed, and the docto
     await untilHeld()
     // An idle node has not tried the path meanwhile.
     expect(stack.fnd.logText()).not.toContain('the direct path has stopped working')
-    expect(await connectAll()).toEqual(Array(6).fill(daemon.gateway))
+    expect(await connectAll()).toEqual(Array<string>(6).fill(daemon.gateway ?? ''))
     expect(stack.fnd.logText()).toContain('the direct path has stopped working')
     expect(await stack.directPathCheck()).toMatchObject({
       status: 'warn',
@@ -324,7 +324,7 @@ test('after a firewall is loaded, every new connection is relayed, and the docto
     expect(await open('who')).toBe(clientAddress)
     await untilHeld()
   }
-  expect(await connectAll()).toEqual(Array(6).fill(clientAddress))
+  expect(await connectAll()).toEqual(Array<string>(6).fill(clientAddress))
   expect(await stack.directPathCheck()).toMatchObject({ status: 'ok' })
 
   // The doctor needs no connection to notice.
