@@ -104,7 +104,10 @@ test('an app reaches every port, through a redeploy, a crash and a drain', async
   const hosts = await run('grep " api " /etc/hosts')
   for (const app of ['shop', 'blog']) await user.ok(`deploy get.js --app ${app}`)
   expect(await fromProcess('shop', 'api:8000')).toStartWith('one ')
-  expect(await fromProcess('blog', `${hosts.split(' ')[0]}:8000`)).toBe('refused')
+  // The container's address for the name exists only there. On the host, it begins with 127.
+  const onHost = `${hosts.split(' ')[0]?.replace(/^247\./, '127.')}:8000`
+  expect(await fromProcess('shop', onHost)).toStartWith('one ')
+  expect(await fromProcess('blog', onHost)).toBe('refused')
   // The app is not isolated, but the address for tunnels is only for the users of a node.
   await user.ok('fns update shop/api --annotation fnd-deploy/ports="8000"')
   const [{ address: tunnel }] = (await user.json('fns show shop/api')).tcp

@@ -244,7 +244,7 @@ async function expectTable(): Promise<void> {
   await expectTokenLimited()
 }
 
-test('the table holds after a deploy', async () => {
+test('the tables hold after a deploy', async () => {
   await first.run('fnd apps update b --isolated')
   await expectTable()
   expect(await first.run('fnd doctor || true')).toMatch(/^ +ok +firewall between apps/m)
@@ -274,10 +274,12 @@ test.each(['fnd', 'docker'])('the table holds after a restart of %s', async unit
   await expectTable()
 })
 
-test('the table holds after a flush of the ruleset', async () => {
+test('the tables hold after a flush of the ruleset', async () => {
   for (const machine of machines) {
     await machine.runInNetwork('nft', 'flush', 'ruleset')
-    expect(await machine.runInNetwork('nft', 'list', 'tables')).toMatch(/^table inet fnd-\w+\n$/)
+    expect(await machine.runInNetwork('nft', 'list', 'tables')).toMatch(
+      /^table inet fnd-loopback-\w+\ntable inet fnd-\w+\n$/,
+    )
   }
   await expectTable()
 })
