@@ -20,6 +20,7 @@ import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import {
+  CAP_SYS_ADMIN,
   MNT_DETACH,
   MS_NODEV,
   MS_NOEXEC,
@@ -29,6 +30,7 @@ import {
 import { isSystemError } from '../../linux/errors.ts'
 import { mustSyscall, syscall } from '../../linux/syscall.ts'
 import { removeTree } from '../files/remove-tree.ts'
+import { readPrivileges } from '../process/namespaces/requirements.ts'
 
 /** The uid under which Fn runs functions in containers. */
 const fnUid = 1000
@@ -109,9 +111,11 @@ function grantAccess(path: string, hasOwner: boolean): void {
   chmodSync(path, hasOwner ? 0o700 : 0o777)
 }
 
-/** Whether each directory can be a size-limited tmpfs. */
+/** Whether each directory can be a size-limited tmpfs. Root may lack the capability to mount. */
 export function canUseTmpfs(areMountsShared: boolean): boolean {
-  return process.getuid?.() === 0 && areMountsShared
+  if (!areMountsShared) return false
+  const { isRoot, capabilities } = readPrivileges()
+  return isRoot && (capabilities & (1n << BigInt(CAP_SYS_ADMIN))) !== 0n
 }
 
 /** Creates an empty, private directory; its parent may be world-writable. */

@@ -81,6 +81,16 @@ async function cli(fnd: Fnd, ...options: string[]) {
   return { code: await child.exited, stdout, stderr }
 }
 
+test('root without CAP_SYS_ADMIN runs an FDK image, without a limit on its socket', async () => {
+  const fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_SPARE_WORKERS: '0' })
+  open.push(fnd)
+  await fnd.start('setpriv', ['--bounding-set', '-sys_admin', binary])
+  const deployed = await cli(fnd, 'deploy', '--image', 'fn-gateway:1', '--name', 'pay')
+  expect(deployed.code, deployed.stderr).toBe(0)
+  expect((await post(`${fnd.url}/t/default/pay`)).status).toBe(418)
+  expect((await cli(fnd, 'doctor')).stdout).toContain('the directory for its socket has no limit')
+})
+
 test("an FDK image can be deployed and called as Fn's tools do it", async () => {
   await using receiver = await StreamReceiver.listen({ port: 0 })
   const fnd = await startFnd()
