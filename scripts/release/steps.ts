@@ -3,6 +3,7 @@ import { faultNames as callFaultNames } from '../../test/system/chaos/calls/faul
 import { faultNames } from '../../test/system/chaos/nemesis.ts'
 import { hostChecks } from '../../test/system/hosts/checks.ts'
 import { allReleases } from '../../test/system/upgrade/releases.ts'
+import { fallbacks } from './fallbacks.ts'
 
 export interface Step {
   readonly name: string
@@ -31,6 +32,11 @@ export const steps: readonly Step[] = [
   ...Object.keys(hostChecks).map(name => ({
     name: `hosts/${name}`,
     command: `scripts/hosts.ts ${name}`,
+    isFirst: true,
+  })),
+  ...Object.keys(fallbacks).map(name => ({
+    name: `fallbacks/${name}`,
+    command: `scripts/fallbacks.ts ${name}`,
     isFirst: true,
   })),
   { name: 'faults/writes', command: `scripts/chaos.ts ${everyFault}` },

@@ -45,6 +45,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   'api/deploy': ['compose/overlaps', 'faults/deploys', 'faults/releases'],
   'api/projects': ['long/projects', 'docker/projects', 'manual/staging'],
   backup: ['cluster/restore-faults', 'manual/recovery', 'restore-released', 'faults/data'],
+  'backup/one-app': ['manual/rename'],
   base: ['system/injection/', 'faults/containment'],
   bundler: ['system/node/samples', 'long/forms', 'long/platforms', 'shared/zoo', 'windows/client'],
   cli: ['system/cli/', 'system/client.', 'manual/commands', 'system/guide', 'faults/daily'],

@@ -33,6 +33,21 @@ function cases(folder: string, sharing: Sharing = 'normal'): Job {
   return suite(folder, ['node', join(shared, 'cases/run.mjs'), binary, ...flags], sharing)
 }
 
+/** Runs a folder's cases with a stand-in for the binary. The runner can only select, by name. */
+export async function casesWith(
+  standIn: string,
+  folder: string,
+  leftOut: readonly string[],
+): Promise<Job> {
+  const dir = join(shared, folder)
+  const files = readdirSync(dir).filter(name => name.endsWith('.cases.mjs'))
+  const modules = await Promise.all(files.map(name => import(join(dir, name))))
+  const names = modules.flatMap(module => Object.keys(module.default))
+  const only = names.filter(name => !leftOut.includes(name)).map(name => `--only=${name}`)
+  const runner = ['node', join(shared, 'cases/run.mjs'), standIn]
+  return suite(folder, [...runner, '--cases', dir, '--jobs', '1', ...only])
+}
+
 /** The runner installs the samples that the cache lacks, which only one run may do at a time. */
 function samples(title: string, folder: string, args: readonly string[] = [binary]): Job {
   const cache = join(sampleCache, title.replace(/\/.*/, ''))
