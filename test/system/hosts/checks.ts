@@ -7,6 +7,7 @@ import type { RootShell } from '../service/root-shell.ts'
 import { runSteps } from '../story.ts'
 import { checkArm64 } from './arm64.ts'
 import { checkKernel, prepareKernel } from './kernel.ts'
+import { checkOldKernel } from './old-kernel.ts'
 import { prepareFiles, Shop, type Tool } from './shop.ts'
 import { withDocker, withKernel, withPodmanAndRunc } from './systems.ts'
 import { TinyStack } from './tiny-stack.ts'
@@ -36,6 +37,7 @@ export const hostChecks: Readonly<Record<string, HostCheck>> = {
   containerd: scratch => checkDaemon(withDocker, 'docker', scratch, containerdStore),
   kernel: checkKernel,
   'kernel-docker': checkKernelWithDocker,
+  'kernel-old': checkOldKernel,
   arm64: checkArm64,
 }
 

@@ -10,14 +10,18 @@ import { VirtualMachine } from './virtual-machine.ts'
 const tracing = '/sys/kernel/tracing'
 const page = 'curl -sS -m 120 127.0.0.1:8080/t/files/web/note'
 
-export async function prepareKernel(machine: RootShell): Promise<void> {
-  expect(await machine.run('stat -f -c %T /sys/fs/cgroup')).toBe('cgroup2fs')
-  // An emulated processor misses the usual deadlines.
+/** An emulated processor misses the usual deadlines. */
+export async function extendDeadlines(machine: RootShell): Promise<void> {
   await machine.write(
     '/etc/fnd/fnd.env',
     'FND_HOT_START_TIMEOUT_MSECS=120000\nFND_SPARE_WORKERS=0\nFND_DOCKER_TIMEOUT=5m\n',
   )
   await machine.write('/etc/systemd/system/fnd.service.d/slow.conf', '[Service]\nWatchdogSec=300\n')
+}
+
+export async function prepareKernel(machine: RootShell): Promise<void> {
+  expect(await machine.run('stat -f -c %T /sys/fs/cgroup')).toBe('cgroup2fs')
+  await extendDeadlines(machine)
   await machine.run(`echo 1 > ${tracing}/events/syscalls/sys_exit_fanotify_mark/enable`)
 }
 

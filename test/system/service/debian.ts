@@ -9,6 +9,8 @@ export interface Debian {
   readonly base?: Debian
   /** Separated by commas. */
   readonly packages: string
+  /** With `base`: another release, from which apt then takes a package named `NAME/RELEASE`. */
+  readonly otherRelease?: string
 }
 
 const cache = '/var/cache/fnd-tests'
@@ -30,7 +32,11 @@ const installScript = `
     for file in hosts resolv.conf; do cp --remove-destination /etc/$file "$draft/etc"; done
     mount -t proc proc "$draft/proc"
     printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin "$draft/usr/sbin/policy-rc.d"
-    chroot "$draft" apt-get update
+    if [ -n "$OTHER_RELEASE" ]; then
+      awk -v release="$OTHER_RELEASE" '$1 == "deb" { $3 = release; print }' \\
+        "$draft/etc/apt/sources.list" > "$draft/etc/apt/sources.list.d/other.list"
+    fi
+    chroot "$draft" apt-get update --error-on=any
     chroot "$draft" apt-get install -y -o Dpkg::Options::=--force-unsafe-io \\
       $(echo "$PACKAGES" | tr , ' ')
     chroot "$draft" apt-get clean
@@ -43,13 +49,19 @@ const installScript = `
 
 /** Returns the root directory, which must not be changed. `prefix` runs the installation. */
 export async function installDebian(
-  { name, base, packages }: Debian,
+  { name, base, packages, otherRelease = '' }: Debian,
   prefix: readonly string[] = [],
 ): Promise<string> {
   if (Bun.which('debootstrap') === null) throw new Error('debootstrap is missing: install it')
   const baseDir = base === undefined ? '' : await installDebian(base, prefix)
   const target = `${cache}/${name}-${Bun.hash(baseDir + packages).toString(16)}`
-  const variables = { TARGET: target, NAME: name, BASE: baseDir, PACKAGES: packages }
+  const variables = {
+    TARGET: target,
+    NAME: name,
+    BASE: baseDir,
+    PACKAGES: packages,
+    OTHER_RELEASE: otherRelease,
+  }
   mkdirSync(cache, { recursive: true })
   // Test files run at the same time, and the first one installs for all.
   const { exitCode, stdout, stderr } =

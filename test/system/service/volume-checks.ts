@@ -1,7 +1,7 @@
 /** The life of a volume on a server that was set up as the manual says. */
 import { expect } from 'bun:test'
 import { ledgerFiles } from '../../volumes/ledger.ts'
-import type { Machine } from './machine.ts'
+import type { RootShell } from './root-shell.ts'
 
 export interface Installation {
   /** The command that runs fnd's command line there. */
@@ -12,7 +12,7 @@ export interface Installation {
   restart(): Promise<unknown>
 }
 
-export async function checkVolume(machine: Machine, installation: Installation): Promise<void> {
+export async function checkVolume(machine: RootShell, installation: Installation): Promise<void> {
   const { fnd, port, share, restart } = installation
   const url = `127.0.0.1:${port}/t/ledger/web`
   const write = (id: number) => machine.run(`curl -fsS -X POST ${url}/${id}`)
