@@ -36,7 +36,7 @@ export class PathEnd implements Disposable {
   readonly #entries = new Map<number, Address>()
   readonly #routed = new Set<string>()
 
-  /** `onHeld` is called while a new connection waits. The rules that it leaves apply to that one. */
+  /** `onHeld` is called while a new connection waits, to which the rules that it leaves apply. */
   constructor(network: ContainerNetwork, address: string, onHeld: () => void) {
     this.network = network
     this.address = address

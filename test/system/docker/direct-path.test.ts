@@ -298,7 +298,7 @@ async function untilHeld(): Promise<void> {
   await until(async () => (await countHeld()) === 5, 'the trials have expired', waitMs)
 }
 
-test('after a firewall is loaded, every new connection is relayed, and the doctor says why', async () => {
+test('after a firewall is loaded, new connections are relayed, and doctor says why', async () => {
   const { clientAddress, daemon, user } = stack
   const open = await stack.connectDirectly('db')
   await stack.connectDirectly('any')

@@ -27,7 +27,8 @@ const actions = {
   count: [set, db => db.collection('orders').countDocuments()],
 }
 const [url, action] = actions[process.argv[2]]
-MongoClient.connect(url).then(one => action(one.db())).then(String).then(console.log).then(() => process.exit())`
+MongoClient.connect(url).then(one => action(one.db()))
+  .then(String).then(console.log).then(() => process.exit())`
 
 function servicesOf(LEVEL: string): object {
   const image = { image: 'mongo:8', pull_policy: 'never', stop_grace_period: '30s' }

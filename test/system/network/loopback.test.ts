@@ -62,7 +62,7 @@ test("WSL's mirrored loopback is no neighbour", async () => {
   await until(async () => (await statusAt(neighbour, `127.0.0.1:${port}`)) === '200', 'a response')
 })
 
-test('without its firewall, the doctor names the setting, and its hint closes the gap', async () => {
+test('without its firewall, doctor names the setting, and its hint closes the gap', async () => {
   await using fnd = await startFnd('setpriv', '--bounding-set', '-net_admin')
   await until(async () => (await statusAt(neighbour, `127.0.0.1:${port}`)) === '200', 'a response')
   const report = (await doctorOf(fnd)).replace(/\s+/g, ' ')

@@ -71,7 +71,7 @@ function startNode(role: ContainerRole, known: readonly ServiceName[] = names): 
 
 const addresses = () => Object.fromEntries(addedNamesOf(readFileSync(hostsFile, 'utf8')))
 
-test("only a server's own name is a loopback address, and no interface has the others", async () => {
+test("only a server's own name is on loopback, and no interface has the others", async () => {
   startNode(web)
   expect(addresses()).toEqual({ db: '247.1.1.1', web: '127.2.2.2', group: '247.3.3.3' })
   expect(await container.read('247.1.1.1', 5432)).toBe(`db ${container.address}`)

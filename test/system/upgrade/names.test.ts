@@ -9,7 +9,7 @@ import { binaryOf, releaseOf } from './releases.ts'
 
 const waitMs = 60_000
 
-test('containers that outlive the upgrade keep their addresses, and new ones get others', async () => {
+test('containers keep their addresses through the upgrade, and new ones get others', async () => {
   const released = await binaryOf(releaseOf('d661c39'))
   await using daemon = await Daemon.start({ bridge: true })
   await makeShellImage(daemon.docker)
