@@ -46,7 +46,7 @@ export async function checkOldKernel(scratch: string): Promise<string> {
   async function runDoctor(): Promise<void> {
     const { text } = await machine.attempt('fnd doctor')
     console.log(text)
-    expect(text).toMatch(/warn +isolation: level process\n.*Linux 5\.12/)
+    expect(text).toMatch(/warn +isolation: level process\n.* to 5\.12 or later/)
     expect(await machine.run('journalctl -u fnd -o cat')).toContain('the host allows no overlay')
   }
 
