@@ -3,8 +3,8 @@
  * with it. This needs the npm registry, so it is not part of `npm test`. The git URL installs the
  * last commit.
  */
-import { strictEqual } from 'node:assert'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { match, strictEqual } from 'node:assert'
+import { mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
@@ -24,9 +24,12 @@ writeFileSync(
 const shell = join(dir, 'own-scripts')
 writeFileSync(shell, '#!/bin/sh\n[ "$npm_package_name" != fnd ] || exec sh "$@"\n', { mode: 0o755 })
 $.cwd(dir).env({ ...process.env, DOCKER_HOST: 'none' })
+// Like the PATH of sudo for a user of nvm, this one has no Node.
+const withoutNode = join(dir, 'without-node')
+await $`mkdir ${withoutNode} && ln -s ${Bun.which('readlink')} ${withoutNode}`
+const prefix = join(dir, 'prefix')
 
 async function install(from: string, ...flags: string[]): Promise<string> {
-  const prefix = join(dir, 'prefix')
   await $`npm install -g --prefer-offline --prefix ${prefix} ${flags} ${from}`.quiet()
   return join(prefix, 'bin/fnd')
 }
@@ -41,28 +44,44 @@ const methods: Record<string, () => Promise<string>> = {
     await $`npm pack ${root}`.quiet()
     return install(`./fnd-${version}.tgz`, '--ignore-scripts')
   },
-  'a git URL, over that installation': () =>
-    install(`git+file://${repository}`, '--ignore-scripts=false', `--script-shell=${shell}`),
+  async 'a git URL, over that installation'() {
+    const flags = ['--ignore-scripts=false', `--script-shell=${shell}`]
+    const command = await install(`git+file://${repository}`, ...flags)
+    // A user who cannot change the link gets the shell script too.
+    match(realpathSync(command), /\/packaging\/fnd\.sh$/)
+    return command
+  },
 }
 
 async function checkCommand(command: string): Promise<void> {
   strictEqual((await $`${command} run hello.ts -d Ada`.text()).trim(), 'hello Ada')
+  const line = await $`${command} --version`.env({ PATH: withoutNode }).text()
+  strictEqual(line.split(' ')[1], version)
   await using server = new Fnd()
   await server.start(command)
+  // A supervisor's signals, including SIGKILL, must reach the server itself.
+  match(realpathSync(`/proc/${server.pid}/exe`), /\/dist\/fnd$/)
   const login = ['--url', server.url, '--token', server.token]
   const { url } = await $`${command} deploy shop --app shop --json ${login}`.json()
   strictEqual(await (await fetch(url)).text(), 'open')
   strictEqual(await server.stop(), 0)
 }
 
+async function checkRemoval(): Promise<void> {
+  await $`npm uninstall -g --prefix ${prefix} fnd`.quiet()
+  strictEqual(readdirSync(join(prefix, 'bin')).join(), '')
+}
+
+const checks = [
+  ...Object.entries(methods).map(([name, get]) => ({ name, run: () => get().then(checkCommand) })),
+  { name: 'its removal', run: checkRemoval },
+]
 let failed = 0
-for (const [name, get] of Object.entries(methods)) {
-  const problem = await get()
-    .then(checkCommand)
-    .catch(error => `${error}\n${error.stderr ?? ''}`.slice(-2000))
+for (const { name, run } of checks) {
+  const problem = await run().catch(error => `${error}\n${error.stderr ?? ''}`.slice(-2000))
   if (problem) failed += 1
   console.log(problem ? `FAIL  install: ${name}: ${problem}` : `ok    install: ${name}`)
 }
 rmSync(dir, { recursive: true })
-console.log(`${Object.keys(methods).length - failed} passed, ${failed} failed`)
+console.log(`${checks.length - failed} passed, ${failed} failed`)
 process.exitCode = failed === 0 ? 0 : 1

@@ -1,4 +1,3 @@
-export function executableName(name: string, platform: string): string
 export function bunFiles(platform: string, arch: string, isMusl: boolean): string[]
 export function npmLaunch(
   args: readonly string[],

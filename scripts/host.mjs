@@ -3,15 +3,11 @@
  * is there. Pure: `platform` and `arch` are those of `process`. The types are in host.d.mts.
  */
 
-export function executableName(name, platform) {
-  return platform === 'win32' ? `${name}.exe` : name
-}
-
 /** Where in `node_modules` Bun is: after its package's install script has run, and before. */
 export function bunFiles(platform, arch, isMusl) {
   const os = platform === 'win32' ? 'windows' : platform
   const name = `bun-${os}-${arch === 'arm64' ? 'aarch64' : arch}${isMusl ? '-musl' : ''}`
-  return ['bun/bin/bun.exe', `@oven/${name}/bin/${executableName('bun', platform)}`]
+  return ['bun/bin/bun.exe', `@oven/${name}/bin/bun${os === 'windows' ? '.exe' : ''}`]
 }
 
 /** On Windows, npm is a batch file, which only a shell starts. No argument may need quotes. */
