@@ -39,15 +39,30 @@ export async function addPrebuiltAddons(terminal: Terminal, job: AddonJob): Prom
   for (const platform of others) {
     const where = describePlatforms([platform])
     for (const owner of owners) {
+      const scratch = mkdtempSync(join(tmpdir(), 'fnd-addons-'))
       try {
-        const added = await addPackages(owner, platform, job)
+        const added = await addPackages(owner, platform, job, scratch)
         if (added.length > 0) terminal.note(`added for ${where}: ${added.join(', ')}`)
       } catch (error) {
         if (!(error instanceof CliError)) throw error
         const { name = owner.dir } = manifestOf(owner.dir)
         terminal.note(`warning: cannot get the addons of ${name} for ${where}: ${error.message}`)
+      } finally {
+        removeScratch(terminal, scratch)
       }
     }
+  }
+}
+
+/**
+ * This must not fail the deploy. On Windows, a virus scanner may still have a new file open, and
+ * under Wine, Bun cannot remove a directory whose name has a dot.
+ */
+function removeScratch(terminal: Terminal, scratch: string): void {
+  try {
+    rmSync(scratch, { recursive: true })
+  } catch (error) {
+    terminal.note(`warning: cannot remove ${scratch}: ${(error as Error).message}`)
   }
 }
 
@@ -77,31 +92,31 @@ function isInstalled(name: string, range: string, dir: string): boolean {
 }
 
 /**
- * npm installs the missing packages that fit into an empty project, whichever package manager the
- * real one has. Resolves with the names of those that were copied from there.
+ * npm installs the missing packages that fit into `scratch`, whichever package manager the
+ * project has. Resolves with the names of those that were copied from there.
  */
-async function addPackages(owner: Owner, platform: Platform, job: AddonJob): Promise<string[]> {
-  const scratch = mkdtempSync(join(tmpdir(), 'fnd-addons-'))
-  try {
-    // These give npm the project's registry, and its locked versions and checksums.
-    for (const name of ['.npmrc', 'package-lock.json', 'npm-shrinkwrap.json']) {
-      const path = join(job.root, name)
-      if (existsSync(path)) cpSync(path, join(scratch, name), { dereference: true })
-    }
-    const manifest = JSON.stringify({ optionalDependencies: owner.missing })
-    await Bun.write(join(scratch, 'package.json'), manifest)
-    const { os, cpu, libc = 'glibc' } = platform
-    const flags = [`--os=${os}`, `--cpu=${cpu}`, `--libc=${libc}`, '--include=optional']
-    const quiet = ['--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error']
-    await runTool(['npm', 'install', ...flags, ...quiet], scratch, job.env, 'npm install')
-    const names = Object.keys(owner.missing).filter(name =>
-      isPrebuiltFor(manifestOf(join(scratch, 'node_modules', name)), libc),
-    )
-    for (const name of names) copyPackage(name, scratch, owner.dir)
-    return names
-  } finally {
-    rmSync(scratch, { recursive: true })
+async function addPackages(
+  owner: Owner,
+  platform: Platform,
+  job: AddonJob,
+  scratch: string,
+): Promise<string[]> {
+  // These give npm the project's registry, and its locked versions and checksums.
+  for (const name of ['.npmrc', 'package-lock.json', 'npm-shrinkwrap.json']) {
+    const path = join(job.root, name)
+    if (existsSync(path)) cpSync(path, join(scratch, name), { dereference: true })
   }
+  const manifest = JSON.stringify({ optionalDependencies: owner.missing })
+  await Bun.write(join(scratch, 'package.json'), manifest)
+  const { os, cpu, libc = 'glibc' } = platform
+  const flags = [`--os=${os}`, `--cpu=${cpu}`, `--libc=${libc}`, '--include=optional']
+  const quiet = ['--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error']
+  await runTool(['npm', 'install', ...flags, ...quiet], scratch, job.env, 'npm install')
+  const names = Object.keys(owner.missing).filter(name =>
+    isPrebuiltFor(manifestOf(join(scratch, 'node_modules', name)), libc),
+  )
+  for (const name of names) copyPackage(name, scratch, owner.dir)
+  return names
 }
 
 /** npm has checked the system and the processor, but some versions ignore the C library. */
