@@ -67,6 +67,7 @@ async function buildServer(): Promise<void> {
 }
 
 async function installWithNpm(): Promise<void> {
+  expect(await ok('npm --version')).toMatch(/^11\./m)
   await ok('npm pack')
   const file = wine.pathOf(join(cwd, `fnd-${version}.tgz`))
   const flags = ['--global', '--prefix', 'C:\\npm', '--ignore-scripts', '--prefer-offline']
