@@ -74,7 +74,7 @@ test.each([
   expect(stored.map(path => /@img\/([^/]+)/.exec(path)?.[1]).sort()).toEqual(wanted)
 })
 
-test('a server like this machine gets nothing more, and the hint for another one works', async () => {
+test('a server like this machine gets nothing more, and the hint for another works', async () => {
   const { cwd, run } = project('hint')
   expect((await run('deploy . --build', fnd.url)).exitCode).toBe(0)
   expect(addonsIn(cwd)).toEqual([])

@@ -15,7 +15,8 @@ let wine: Wine
 beforeAll(async () => {
   wine = await Wine.start()
   const flags = ['--target', 'windows-x64', '--outfile', join(wine.drive, 'bin/fnd.exe')]
-  await $`${inRunnerNetwork} ${process.execPath} ${import.meta.dir}/../../../build.ts ${flags}`.quiet()
+  const script = join(import.meta.dir, '../../../build.ts')
+  await $`${inRunnerNetwork} ${process.execPath} ${script} ${flags}`.quiet()
   await server.start()
   await wine.ok(['fnd', 'login', server.url, '--token', server.token])
 }, setupMs)
