@@ -27,7 +27,7 @@ export async function checkOldKernel(scratch: string): Promise<string> {
 
   async function useVolume(): Promise<void> {
     const restart = () => machine.run('systemctl restart fnd')
-    await checkVolume(machine, { fnd: 'fnd', port: 8080, restart })
+    await checkVolume(machine, { fnd: 'fnd', port: 8080, isEmulated: true, restart })
   }
 
   async function deployAgain(): Promise<void> {

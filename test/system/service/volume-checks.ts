@@ -9,11 +9,13 @@ export interface Installation {
   readonly port: number
   /** Makes the machine's directory `/ledger` visible to that command. */
   readonly share?: string
+  /** On an emulated processor, the doctor's test function may miss its deadline. */
+  readonly isEmulated?: boolean
   restart(): Promise<unknown>
 }
 
 export async function checkVolume(machine: RootShell, installation: Installation): Promise<void> {
-  const { fnd, port, share, restart } = installation
+  const { fnd, port, share, isEmulated, restart } = installation
   const url = `127.0.0.1:${port}/t/ledger/web`
   const write = (id: number) => machine.run(`curl -fsS -X POST ${url}/${id}`)
   const read = () => machine.run(`curl -fsS ${url}/`)
@@ -21,7 +23,9 @@ export async function checkVolume(machine: RootShell, installation: Installation
     await machine.write(`/ledger/${name}`, text)
   }
   if (share !== undefined) await machine.run(share)
-  expect(await machine.run(`${fnd} doctor`)).not.toContain('CAP_LEASE')
+  const doctor = await machine.attempt(`${fnd} doctor`)
+  if (!isEmulated) expect(doctor.code, doctor.text).toBe(0)
+  expect(doctor.text).not.toContain('CAP_LEASE')
 
   await machine.run(`${fnd} deploy /ledger --name web --volume data`)
   await write(1)
