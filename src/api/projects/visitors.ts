@@ -3,6 +3,7 @@
 import type { PortChoice } from '../../exec/driver.ts'
 import { type Notice, notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
+import { publishedPortsOf } from '../../model/published-ports.ts'
 import {
   httpPortOf,
   isHttpPortAlsoPrivate,
@@ -18,7 +19,10 @@ export interface Exposure {
 
 export function visitorNotice(fn: Fn, exposure: Exposure): Notice | undefined {
   const reason = whyPrivate(fn, exposure)
-  return reason ? notice('service-stays-private', `${fn.name} stays private, ${reason}`) : undefined
+  if (!reason) return undefined
+  const isPublished = publishedPortsOf(fn).length > 0
+  const state = isPublished ? 'is open only at its published ports' : 'stays private'
+  return notice('service-stays-private', `${fn.name} ${state}, ${reason}`)
 }
 
 export function portNotice({ name }: Fn, { port, others }: PortChoice): Notice {

@@ -163,7 +163,7 @@ class ServiceStart {
     const { endpoint } = this.#options
     this.#wasSharedAtStart = sharing?.atStart
     if (!first.servesHttp && facts.found.probe !== undefined)
-      this.#process.note(`port ${facts.port} does not speak HTTP, so the service stays private`)
+      this.#process.note(`port ${facts.port} does not speak HTTP, so it gets no HTTP requests`)
     const inner = first.page === 'none' ? this.#withoutHttp() : await this.#startWeb(first)
     void inner.exited.then(() => this.#stopping.abort())
     this.#probeAfter(protocolWaitMsMin)

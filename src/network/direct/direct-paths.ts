@@ -56,6 +56,7 @@ interface Server {
 const usedPortsMax = 64
 const adoptionPollMs = 100
 const unit = { operation: 'updating the direct paths of an app' }
+const warningPauseMs = 60_000
 
 function mayServe({ volume, service }: FnSpec): boolean {
   return volume !== undefined && (service?.opensAnyPort === true || service?.tcpPorts !== undefined)
@@ -153,14 +154,20 @@ export class DirectPaths implements Disposable {
 
   #addApp({ appId, appName }: FnSpec): App {
     const { cluster, log } = this.#deps
+    let warnedMs = -Infinity
     const paths = new AppPaths({
       clock: cluster.clock,
       onOutdated: () => contain(unit, () => this.update(appId)),
-      onLost: ({ detail }) =>
+      onLost: ({ detail }) => {
+        // A firewall cuts every pair of the app's containers at once.
+        const nowMs = cluster.clock.monotonicMs()
+        if (nowMs - warnedMs < warningPauseMs) return
+        warnedMs = nowMs
         log.warn(
           { app: appName, detail },
           'the direct path has stopped working, so new connections are relayed; see fnd doctor',
-        ),
+        )
+      },
     })
     const connections = new OpenConnections(() => paths.containers)
     const app: App = { id: appId, paths, connections, servers: new Map() }

@@ -315,7 +315,7 @@ test('after a firewall is loaded, new connections are relayed, and doctor says w
     // An idle node has not tried the path meanwhile.
     expect(stack.fnd.logText()).not.toContain('the direct path has stopped working')
     expect(await connectAll()).toEqual(Array<string>(6).fill(daemon.gateway ?? ''))
-    expect(stack.fnd.logText()).toContain('the direct path has stopped working')
+    expect(stack.fnd.logText().match(/the direct path has stopped working/g)).toHaveLength(1)
     expect(await stack.directPathCheck()).toMatchObject({
       status: 'warn',
       note: expect.stringContaining('although the path has worked before'),

@@ -193,8 +193,8 @@ test('a start does not wait for HTTP on a published port, but finds a busy site'
   const idle = await lateAfter('sleep 45')
   const busy = await lateAfter('timeout 6 sh -c "while :; do :; done"')
   const output = await deploy('published', { idle, busy })
-  expect(output).toMatch(/^0 .*idle stays private/s)
-  expect(output).not.toContain('busy stays private')
+  expect(output).toMatch(/^0 .*idle is open only at its published ports/s)
+  expect(output).not.toContain('busy is open only')
 })
 
 test('a start that ends, or a new version that does not listen, fails the deploy', async () => {
