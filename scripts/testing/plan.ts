@@ -135,7 +135,7 @@ export const sandboxedFiles = new RegExp(
  * machine without a network.
  */
 export const ownNetworkFiles = new RegExp(
-  '^test/system/' + '(tools/|windows/client|node/|compose/|console/|clients/|recipes/(?!domain))',
+  '^test/system/(tools/|windows/client|node/|compose/|console/|clients/|recipes/(?!domain))',
 )
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
