@@ -134,9 +134,8 @@ export const sandboxedFiles = new RegExp(
  * recipes and the Node samples must not reach the internet. The recipe for a domain boots a
  * machine without a network.
  */
-export const ownNetworkFiles = new RegExp(
-  '^test/system/(tools/|windows/client|node/|compose/|console/|clients/|recipes/(?!domain))',
-)
+export const ownNetworkFiles =
+  /^test\/system\/((tools|node|compose|console|clients)\/|windows\/client|recipes\/(?!domain))/
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
 export const unbatchedFiles: readonly string[] = [

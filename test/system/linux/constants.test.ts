@@ -30,12 +30,14 @@ test('the constants have the values of the headers', () => {
     'linux/btrfs_tree',
     'linux/fs',
     'linux/sock_diag',
+    'linux/sockios',
     'asm/unistd',
     'stdio',
     'sys/epoll',
   ]
-  // The headers of Debian 12 are older than the first, and only x64 has the second.
-  const absent = ['MFD_EXEC', ...(process.arch === 'x64' ? [] : ['__X32_SYSCALL_BIT'])]
+  // The headers of Debian 12 are older than these two.
+  const absent = ['MFD_EXEC', 'TCP_RTO_MAX_MS']
+  if (process.arch !== 'x64') absent.push('__X32_SYSCALL_BIT')
   // Only the kernel's internal headers define this one.
   absent.push('LOOPBACK_IFINDEX')
   const values = Object.entries(constants).filter(([name]) => !absent.includes(name))
