@@ -1,14 +1,15 @@
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { functionMemoryMbMax } from '../../../src/model/setting-sections/instance.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { type Harness, openApi } from '../harness.ts'
 
 let api: Harness
 
-beforeAll(async () => {
+// A cluster's command version never goes down again, so the tests cannot share a store.
+beforeEach(async () => {
   api = await openApi()
 })
-afterAll(() => api[Symbol.asyncDispose]())
+afterEach(() => api[Symbol.asyncDispose]())
 
 const image = 'example/hello:1'
 const deploy = (fields: object) => api.call('POST', '/fnd/v1/deploys', { image, ...fields })
@@ -82,18 +83,17 @@ test('an image with more memory than a function may have is tried as a service',
 })
 
 test('a single project finds its trigger by the path, and a project file by the name', async () => {
-  await using own = await openApi()
-  await own.store.state.propose({ type: 'cluster.version', version: commandVersion })
+  await api.store.state.propose({ type: 'cluster.version', version: commandVersion })
   const send = (fields: object, isSingle: boolean) => {
     const functions = [{ name: 'f', image, ...fields }]
-    return own.call('POST', '/fnd/v1/projects', { name: 'a', is_single: isSingle, functions })
+    return api.call('POST', '/fnd/v1/projects', { name: 'a', is_single: isSingle, functions })
   }
   const triggers = ['f', 'by-hand'].map(name => ({ name, source: `/${name}` }))
   await send({ triggers }, false)
   const { body } = await send({ source: '/by-hand' }, true)
   expect(body.functions[0].trigger).toMatchObject({ name: 'by-hand', source: '/by-hand' })
   expect(body.changes).toMatchObject([{ action: 'update', kind: 'function' }])
-  const { items } = (await own.call('GET', '/fnd/v1/audit?action=fn.deploy')).body
+  const { items } = (await api.call('GET', '/fnd/v1/audit?action=fn.deploy')).body
   expect(items[0]).toMatchObject({ app: 'a', object: 'f', summary: '' })
   expect((await send({ source: '/by-hand' }, false)).body.code).toBe('trigger-source-exists')
 })
