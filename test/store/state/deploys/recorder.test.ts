@@ -7,6 +7,7 @@
 import { expect, test } from 'bun:test'
 import type { DeployMark, DeployRecord, RecordedFn } from '../../../../src/model/deploys/record.ts'
 import type { App, Trigger } from '../../../../src/model/objects.ts'
+import { mayBeCommand } from '../../../../src/store/state/command-shape.ts'
 import type { Command } from '../../../../src/store/state/commands.ts'
 import { StateDb } from '../../../../src/store/state/db.ts'
 import { text } from '../../../../src/store/state/rows.ts'
@@ -205,4 +206,36 @@ test.each([
   }
   shop.run({ type: 'fn.delete', id: 'f', deploy: markOf('one') })
   shop.expectChanges({ before: { ...secondVersion, rollout: stored } })
+})
+
+// The recorder copies these fields unread, so the rows above would have them even after a rename.
+test('commands still define each stored field that comes from them', () => {
+  const {
+    number: _number,
+    versions: _versions,
+    changed: _changed,
+    ...marked
+  } = {
+    ...record,
+    ...rollback,
+  }
+  const deploy = { ...markOf('one'), ...marked }
+  const [snapshot] = record.snapshots
+  const withMark = (fields: object) => ({ type: 'deploy.record', deploy: { ...deploy, ...fields } })
+  const withSnapshot = (fields: object) => withMark({ snapshots: [{ ...snapshot, ...fields }] })
+  const withFailure = (fields: object) => ({
+    type: 'rollout.fail',
+    fnId: 'f',
+    id: 'r',
+    failure: { ...failure, ...fields },
+  })
+  for (const [stored, commandWith] of [
+    [marked, withMark],
+    [{ ...snapshot }, withSnapshot],
+    [failure, withFailure],
+  ] as const) {
+    expect(mayBeCommand(commandWith({}))).toBe(true)
+    const isUnchecked = (field: string) => mayBeCommand(commandWith({ [field]: { wrong: 'type' } }))
+    expect(Object.keys(stored).filter(isUnchecked)).toEqual([])
+  }
 })
