@@ -52,7 +52,6 @@ export async function runCommand(command: readonly string[]): Promise<CommandRes
   }
 }
 
-/** SIGTERM lets a runner stop the servers and tests that it has started. */
-export function stopCommands(): void {
-  for (const child of running) child.kill('SIGTERM')
+export function isRunningCommand(pid: number): boolean {
+  return running.values().some(child => child.pid === pid)
 }

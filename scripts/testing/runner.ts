@@ -1,6 +1,7 @@
 /** Runs the jobs of all steps with one scheduler, and prints their results and times. */
 import { availableParallelism, cpus } from 'node:os'
-import { runCommand, stopCommands } from './command.ts'
+import { isRunningCommand, runCommand } from './command.ts'
+import { adoptOrphans, stopDescendants } from './descendants.ts'
 import { type Counts, type Job, type Outcome, type Step, sumCounts } from './job.ts'
 import { formatFailure, formatOutcome, formatSteps, type StepReport } from './report.ts'
 import { inStartOrder, loadOf, nextJob, type Slots, slotsFor } from './schedule.ts'
@@ -80,6 +81,7 @@ async function runJobs(jobs: readonly Job[], options: RunOptions): Promise<Finis
 export async function runSteps(steps: readonly Step[], options: RunOptions): Promise<Counts> {
   const setup = { name: 'setup and build', passed: 0, failed: 0, seconds: process.uptime() }
   const jobs = steps.flatMap(step => step.jobs)
+  adoptOrphans(isRunningCommand)
   const finished = await runJobs(jobs, options)
   const reportOf = (step: Step): StepReport => {
     const own = finished.filter(({ job }) => step.jobs.includes(job))
@@ -105,9 +107,12 @@ export async function buildBinary(): Promise<void> {
   if (code !== 0) throw new Error('The build failed.')
 }
 
-/** Ends the process with the line `N passed, N failed`, also if `main` throws. */
+/**
+ * Ends the process with the line `N passed, N failed`, also if `main` throws. Whatever the jobs
+ * have started is stopped at the exit, also after SIGINT or SIGTERM.
+ */
 export async function exitWithCounts(main: () => Promise<Counts>): Promise<never> {
-  process.on('exit', stopCommands)
+  process.on('exit', stopDescendants)
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130))
   const { passed, failed } = await main().catch((error: Error) => {
     console.log(error.message)
