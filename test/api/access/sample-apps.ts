@@ -87,6 +87,11 @@ export async function createSampleApps(server: Client) {
     if (line.startsWith('DELETE') && line.includes('/registries/')) {
       await server.ok(fill(line.replace('DELETE', 'PUT'), app), { username: 'u', password: 'p' })
     }
+    if (line.endsWith('{appId}/rollback')) {
+      // An app's first deploy cannot be undone, and a failed one would be undone instead.
+      await seed(app)
+      await server.ok('POST /fnd/v1/deploys', { app, name: 'undone', image: tars[app].image })
+    }
     if (!line.includes('{deletedFn}')) return
     await seed(app)
     const list = fill('GET /fnd/v1/calls?state=failed&fn_id={deletedFn}', app)
