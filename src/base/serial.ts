@@ -3,10 +3,20 @@
 /** Runs tasks one after the other. One that fails does not stop the next. */
 export class Serial {
   #last: Promise<unknown> = Promise.resolve()
+  #taskCount = 0
+
+  /** Whether a task runs or waits. It is always true inside a task, which assertions rely on. */
+  get isBusy(): boolean {
+    return this.#taskCount > 0
+  }
 
   run<T>(task: () => Promise<T>): Promise<T> {
     const done = Promise.withResolvers<void>()
-    const result = this.#last.then(task).finally(done.resolve)
+    this.#taskCount += 1
+    const result = this.#last.then(task).finally(() => {
+      this.#taskCount -= 1
+      done.resolve()
+    })
     this.#last = done.promise
     return result
   }

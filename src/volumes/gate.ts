@@ -1,9 +1,9 @@
 /**
- * Everything that mounts a volume starts through its gate, which can stop or freeze all of it. A
- * user is the name of a function, and the gate admits one version of each user.
+ * Everything that mounts a volume starts through its gate, which can stop or freeze all of it. The
+ * gate admits one version of each user. docs/internals/volumes.md defines the terms.
  */
 
-import { FndError } from '../base/errors.ts'
+import { assert, FndError } from '../base/errors.ts'
 import { Serial } from '../base/serial.ts'
 import type { VolumeMount, VolumeSpec, VolumeWriter } from '../exec/files/volume.ts'
 import type { PlacedMount } from '../model/named-volumes/layout.ts'
@@ -24,6 +24,7 @@ export const closeReasons = {
 } as const
 
 export interface GateObserver {
+  /** Called after the gate has opened or closed to the user. */
   onChange(user: string): void
   /** Called just before the gate kills its writers. */
   onKill(reason: string): void
@@ -34,6 +35,7 @@ type MountedDir = Pick<PlacedMount, 'dir' | 'subpath' | 'isReadOnly'>
 interface Admission {
   /** Undefined while the gate is closed to the user. */
   version?: string | undefined
+  /** Counts the closings and kills. A pass is valid only while this stays the same. */
   closings: number
   whyClosed?: string
   /** The running writers, each with its grace period for stopping, in milliseconds. */
@@ -59,6 +61,7 @@ export class VolumeGate {
     return [...this.#admissions.keys()]
   }
 
+  /** Whether any writer, running or stopping, has not released the volume yet. */
   get hasWriters(): boolean {
     return this.#admissions.values().some(({ writers }) => writers.size > 0)
   }
@@ -68,6 +71,7 @@ export class VolumeGate {
     return this.#writers().flatMap(writer => this.#mounts.get(writer) ?? [])
   }
 
+  /** Whether a writer of this user has not released the volume yet. */
   isUsedBy(user: string): boolean {
     return (this.#admissions.get(user)?.writers.size ?? 0) > 0
   }
@@ -82,13 +86,21 @@ export class VolumeGate {
     return this.#admissions.get(user)?.whyClosed
   }
 
+  /**
+   * Admits this version of the user, or none if it is undefined. No writer is stopped, so the
+   * caller must `close` the gate between two versions.
+   */
   open(user: string, version: string | undefined): void {
     if (version === this.versionOf(user)) return
     this.#admissionOf(user).version = version
     this.#observer?.onChange(user)
   }
 
-  /** Returns a function that starts writers. It works until the gate is next closed to the user. */
+  /**
+   * Returns a function that starts writers under the gate's lock. Once the gate has been closed to
+   * the user, that function rejects with `volume-busy`, and kills a writer that was just starting.
+   * The caller checks that the gate admits its version.
+   */
   pass(user: string, graceMs: number, volume?: VolumeSpec): VolumeMount['start'] {
     const admission = this.#admissionOf(user)
     const { closings } = admission
@@ -102,7 +114,7 @@ export class VolumeGate {
       })
   }
 
-  /** Registers a writer that is running already. */
+  /** Registers a writer that is running already, so that it is frozen and stopped like others. */
   add(user: string, writer: VolumeWriter, graceMs: number, volume?: VolumeSpec): void {
     const ofPaths = volume?.paths.map(dir => ({ dir, isReadOnly: false })) ?? []
     this.#mounts.set(writer, [...ofPaths, ...(volume?.mounts ?? [])])
@@ -123,6 +135,7 @@ export class VolumeGate {
     await Promise.all(Array.from(admission.writers, one => stop(admission, ...one)))
   }
 
+  /** Closes the gate to all users, and kills their writers without waiting for them to exit. */
   kill(reason: string): void {
     if (this.hasWriters) this.#observer?.onKill(reason)
     for (const [user, admission] of this.#admissions) {
@@ -138,6 +151,7 @@ export class VolumeGate {
     return this.#lock.run(task)
   }
 
+  /** Runs a task while all writers are frozen and none starts. They thaw even if it fails. */
   frozen(task: () => Promise<void>): Promise<void> {
     return this.#lock.run(async () => {
       await using _ = await this.freezeWriters()
@@ -150,6 +164,7 @@ export class VolumeGate {
    * caller holds the gate's lock, as a start does. Calls can be nested.
    */
   async freezeWriters(matches?: (mount: MountedDir) => boolean): Promise<AsyncDisposable> {
+    assert(this.#lock.isBusy, 'writers are frozen only while none can start')
     await using thaws = new AsyncDisposableStack()
     for (const writer of this.#writers()) {
       if (this.#frozen.has(writer) || (matches && !this.#mounts.get(writer)?.some(matches)))

@@ -1,5 +1,6 @@
 /**
  * The home node's work for one epoch of a volume: its gate, its snapshots and its move.
+ * docs/internals/volumes.md defines the terms.
  *
  * `advance` compares the row with what is running, and starts tasks. Tasks of different kinds may
  * overlap, and the row may change during any `await`, so each step reads it again.
@@ -92,7 +93,7 @@ export class Home {
     this.#snapshotter = new Snapshotter({ ...deps, gate: this.gate, current }, first)
   }
 
-  /** Undefined once the epoch is over. */
+  /** The volume's present row, or undefined once the epoch is over. */
   get volume(): Volume | undefined {
     const { id, name, epoch } = this.first
     const volume = this.#deps.view.get(name)
@@ -101,12 +102,17 @@ export class Home {
       : undefined
   }
 
+  /**
+   * Whether writers may start now: the row and the lease allow it, the directory is usable, and the
+   * node is not stopping. This may change during any `await`.
+   */
   get mayWrite(): boolean {
     const { volume } = this
     if (this.#state !== 'active') return false
     return volume !== undefined && !this.problem && mayWrite(volume, this.#confirmedAgoMs())
   }
 
+  /** Whether another node may take the volume over, or has done so. No writer may then run. */
   get isFenced(): boolean {
     const { volume } = this
     return volume === undefined || isFenced(volume, this.#confirmedAgoMs())
@@ -127,10 +133,12 @@ export class Home {
     return this.#snapshotter.atRiskMs
   }
 
+  /** Whether writes have waited for a snapshot long enough to deserve a warning. */
   get isSnapshotOverdue(): boolean {
     return this.#snapshotter.isOverdue
   }
 
+  /** Set if the last snapshot froze the writers long enough to deserve a warning. */
   get longPause(): Snapshotter['longPause'] {
     return this.#snapshotter.longPause
   }
@@ -156,7 +164,10 @@ export class Home {
     return this.#snapshotter.isDue && !this.#isStaging && this.#periodicCount === 0
   }
 
-  /** Starts what the row and the function's settings call for. */
+  /**
+   * Starts what the row and the functions' settings call for, and kills the writers of a fenced
+   * volume. It never waits, and starts no task twice, so it may be called at any time.
+   */
   advance(): void {
     const { volume, gate } = this
     const { disk, users, view } = this.#deps
@@ -186,6 +197,7 @@ export class Home {
     )
   }
 
+  /** Like `snapshot`, but always compacts, and no other periodic one starts until it has ended. */
   async snapshotPeriodically(group?: SnapshotGroup): Promise<VolumeSnapshot> {
     this.#periodicCount += 1
     try {
@@ -195,7 +207,10 @@ export class Home {
     }
   }
 
-  /** Runs a task between two snapshots, with all users or `only` some stopped. Calls wait. */
+  /**
+   * Runs a task between two snapshots, with all users or `only` some stopped. Calls wait. A copy is
+   * refused, and its task does not run, if the present files cannot be saved first.
+   */
   exclusively<T>(
     work: ExclusiveWork,
     task: () => Promise<T>,
@@ -217,6 +232,7 @@ export class Home {
     return this.#volumeLock.run(() => this.gate.withoutStarts(task))
   }
 
+  /** Stops the users between two snapshots. Rejects if this node may no longer write. */
   async #closeFor(
     work: ExclusiveWork | 'release',
     only: readonly string[] | undefined,
@@ -229,11 +245,17 @@ export class Home {
     await this.#switching.close(closeReasons[work], only)
     await this.#snapshot(work === 'release' ? 'rollout' : 'copy').catch(onFailure)
     if (!this.mayWrite) throw new FndError('volume-busy')
-    const isClosed = (only ?? this.gate.users).every(user => !this.gate.versionOf(user))
-    assert(isClosed, 'the gate stays closed while the lock is held')
+    this.#assertClosed(only)
     this.gate.wasUsed = true
   }
 
+  /** This holds after closing the gate, because only a holder of the volume lock opens it. */
+  #assertClosed(users: readonly string[] = this.gate.users): void {
+    const isClosed = users.every(user => !this.gate.versionOf(user))
+    assert(isClosed, 'the gate stays closed while the lock is held')
+  }
+
+  /** Runs a task while no command or snapshot runs, and nothing else opens the gate. */
   #withBothLocks<T>(task: () => Promise<T>): Promise<T> {
     return this.#commandsLock.runAlone(() => this.#volumeLock.run(task))
   }
@@ -246,6 +268,7 @@ export class Home {
       const details = { volume: this.first.name }
       this.#deps.log.warn(details, 'no room for a snapshot; stopping the app to copy its volume')
       await this.#switching.close(closeReasons.reading)
+      this.#assertClosed()
       await new Promise<void>(resume => stopped.resolve({ [Symbol.dispose]: resume }))
     })
     reading.catch(stopped.reject)
@@ -278,7 +301,10 @@ export class Home {
     return done.finally(() => this.advance())
   }
 
-  /** Takes a last snapshot, and records that a failover would now lose nothing. */
+  /**
+   * Stops all writers for good, takes a last snapshot, and then records that a failover would lose
+   * nothing. If the snapshot fails, it rejects and records nothing.
+   */
   async shutDown(): Promise<void> {
     const { view } = this.#deps
     if (this.#state === 'active') this.#state = 'stopping'
@@ -287,12 +313,14 @@ export class Home {
     return this.#withBothLocks(async () => {
       await Promise.all(this.gate.users.map(user => this.gate.close(user, closeReasons.shutdown)))
       if (this.gate.wasUsed) await this.#snapshot(routine)
+      this.#assertClosed()
       const volume = this.#current()
       if (volume.lease === 'on' && view.recordsFailovers)
         await view.change(volume, { do: 'shut-down' })
     })
   }
 
+  /** Kills the writers, and lets none start again. The directory stays as it is. */
   end(): void {
     this.#state = 'ended'
     this.gate.kill(closeReasons.lost)
@@ -319,6 +347,7 @@ export class Home {
     await view.change(volume, { do: 'lease', lease })
   }
 
+  /** Builds the epoch's directory unless it exists, and only then opens the volume. */
   async #arrive(volume: Volume): Promise<void> {
     const { disk, arrivals, view } = this.#deps
     try {
@@ -339,7 +368,9 @@ export class Home {
     await view.change(volume, { do: 'open' })
   }
 
+  /** Opens the gate to the versions that should run, after the others have stopped. */
   #switchVersion(): Promise<void> {
+    assert(this.#volumeLock.isBusy, 'the gate opens only under the volume lock')
     return this.#switching.switchVersions(
       () => this.mayWrite,
       // The new version may fix whatever makes snapshots fail, so a failure does not block it.
@@ -347,6 +378,7 @@ export class Home {
     )
   }
 
+  /** Continues a move or a restore from its phase. If it fails, the volume opens here again. */
   async #move({ phase, name }: Volume): Promise<void> {
     const { view, log } = this.#deps
     try {
@@ -365,6 +397,7 @@ export class Home {
     }
   }
 
+  /** Sends snapshots to the target while the app serves, and then enters the phase `closing`. */
   async #copyAhead(): Promise<void> {
     for (let round = 0; round < copyRoundsMax; round++) {
       const startMs = this.#now()
@@ -377,14 +410,20 @@ export class Home {
     await this.#withBothLocks(() => this.#deps.view.change(this.#current(), { do: 'close' }))
   }
 
+  /**
+   * Ends the epoch, but only after the writers have stopped and a snapshot has all their writes.
+   */
   async #handOver(): Promise<void> {
     const isRestore = this.volume?.move?.restores !== undefined
     await this.#switching.close(isRestore ? closeReasons.restore : closeReasons.move)
     await this.#stage(await this.#snapshot(this.#current().move?.restores ? 'restore' : 'move'))
+    this.#assertClosed()
     await this.#deps.view.change(this.#current(), { do: 'hand-over' })
   }
 
+  /** Resolves when the target has unpacked this snapshot, or the one that is being restored. */
   async #stage({ number }: VolumeSnapshot): Promise<void> {
+    assert(!this.#isStaging, 'a move stages one snapshot at a time')
     this.#isStaging = true
     try {
       for (;;) {
@@ -416,12 +455,14 @@ export class Home {
   }
 
   async #snapshot(reason: SnapshotReason, options: SnapshotOptions = {}): Promise<VolumeSnapshot> {
+    assert(this.#volumeLock.isBusy, 'a snapshot is taken only under the volume lock')
     const { phase } = this.#current()
     if (this.problem) throw new FndError('volume-unavailable', { detail: this.problem })
     if (phase === 'arriving') throw new FndError('volume-busy')
     return this.#snapshotter.take(reason, options)
   }
 
+  /** The volume's present row. Throws `volume-busy` once the epoch is over, which ends a task. */
   #current(): Volume {
     const { volume } = this
     if (volume === undefined) throw new FndError('volume-busy')

@@ -2,6 +2,7 @@
  * The volumes of a running node. A volume is a directory on one node, its home, and a replicated
  * row that names that home, a phase and the snapshots. Two rules protect the data: only the home
  * writes, through its gate, and fnd discards a former directory only if a snapshot has all of it.
+ * docs/internals/volumes.md defines the terms.
  *
  *   LazyVolumes        The entry point for the node. Loads this code at the first volume.
  *   NodeVolumes        Builds the parts below, and mounts volumes for processes.
@@ -19,7 +20,7 @@
 
 import { join, resolve } from 'node:path'
 import { assert, FndError, ignoreOperational } from '../base/errors.ts'
-import { every } from '../base/faults.ts'
+import { asFndError, every } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import { joinOrRun } from '../base/serial.ts'
 import { PacedTimer } from '../base/time/paced-timer.ts'
@@ -173,6 +174,7 @@ export class NodeVolumes implements AsyncDisposable {
     this.#keepUp()
   }
 
+  /** Passes on files that were written outside volumes. The leader also creates missing rows. */
   #keepUp(): void {
     const { store, nodeId } = this.deps.cluster
     this.#adoption.update()
@@ -183,7 +185,7 @@ export class NodeVolumes implements AsyncDisposable {
     }
   }
 
-  /** Does nothing if the function's volume exists. */
+  /** Creates the row of the function's volume, and chooses its home, unless the row exists. */
   async create(route: FnRoute): Promise<void> {
     const name = volumeNameOf(route)
     if (this.view.get(name) !== undefined) return
@@ -219,7 +221,9 @@ export class NodeVolumes implements AsyncDisposable {
     return (await this.deps.queries.allInstances(fn.id)).total.instances[0]?.node
   }
 
-  /** The current row. Rejects with `FndError` if there is none. */
+  /**
+   * The current row, which is created if a function needs it. Otherwise rejects with `FndError`.
+   */
   async require(name: string): Promise<Volume> {
     await this.deps.cluster.readBarrier.linearize()
     const [route] = this.users.members.of(name)
@@ -229,7 +233,11 @@ export class NodeVolumes implements AsyncDisposable {
     throw new FndError('volume-not-found', { detail: `${name} has no volume; see fnd volumes` })
   }
 
-  /** Waits for a move that is about to end, and for a home that restarts. */
+  /**
+   * Returns the row after waiting up to a minute for a move to end or a home to restart, so the
+   * phase may still be any. Rejects with `volume-unavailable` if the home is lost, or if this node
+   * cannot unpack the volume.
+   */
   async settled(name: string): Promise<Volume> {
     await this.require(name)
     // Give up on a volume that cannot be unpacked, or a backup would wait and hold up all others.
@@ -251,7 +259,7 @@ export class NodeVolumes implements AsyncDisposable {
     return phase === 'arriving' && home?.first.epoch === epoch ? home.problem : undefined
   }
 
-  /** Rejects with `FndError` unless this node is the home. */
+  /** Waits like `settled`, and rejects with `FndError` unless this node is the home. */
   async homeOf(name: string): Promise<Home> {
     const { clock, nodeId } = this.deps.cluster
     const isKnown = () =>
@@ -263,11 +271,13 @@ export class NodeVolumes implements AsyncDisposable {
     return home
   }
 
+  /** Set if the home has been silent for so long that calls no longer wait for it. */
   whyLost({ name, home }: Volume): string | undefined {
     if (this.view.silentMs(home) < holdMs) return undefined
     return `${name} is on ${this.view.nodeText(home)}, which does not respond`
   }
 
+  /** Whether waiting for the volume is useless: it is parked, or stays on a home that is lost. */
   isStranded(name: string, isReplica: boolean): boolean {
     const volume = this.view.get(name)
     if (volume?.isParked) return true
@@ -277,12 +287,16 @@ export class NodeVolumes implements AsyncDisposable {
     return !leavesLostHome(volume, this.users.settingsOf(name).failsOver)
   }
 
+  /** Set if this node is the home, and the volume or its disk was full when last measured. */
   whyFull(name: string): string | undefined {
     const home = this.reconciler.homes.get(name)
     return home && this.space.usageOf(home).whyFull
   }
 
-  /** A full volume admits only one-off commands, which can make room. */
+  /**
+   * Whether the gate on this node is open to this version. A full volume admits only one-off
+   * commands (`mayWait`), which can make room.
+   */
   admits({ name, user, version }: VolumeSpec, mayWait = false): boolean {
     const isOpen = this.reconciler.homes.get(name)?.gate.versionOf(user) === version
     return isOpen && (mayWait || this.whyFull(name) === undefined)
@@ -307,6 +321,10 @@ export class NodeVolumes implements AsyncDisposable {
     return new FndError('volume-unavailable', { detail: 'its node cannot reach a majority' })
   }
 
+  /**
+   * Returns a mount whose processes start through the gate. Rejects with `FndError` unless the gate
+   * admits this version. With `mayWait`, it first waits up to 15 s for that.
+   */
   async mount(spec: FnSpec, mayWait: boolean): Promise<VolumeMount> {
     const { volume } = spec
     assert(volume !== undefined, 'the spec has a volume')
@@ -330,6 +348,10 @@ export class NodeVolumes implements AsyncDisposable {
     return mountOf(this.deps, spec, this.dirs.dirOf(first), gate, { earlier, isUnstored })
   }
 
+  /**
+   * Runs a job or a release command on the volume, while its own service is stopped. Rejects with
+   * `FndError` unless this node is the home.
+   */
   async alone<T>(route: ReleaseRoute, run: (mount: VolumeMount) => Promise<T>): Promise<T> {
     const { specs } = this.deps.exec
     await specs.fetch(route)
@@ -344,7 +366,10 @@ export class NodeVolumes implements AsyncDisposable {
     })
   }
 
-  /** A function might not start without its data, so its trial gets a copy of the last snapshot. */
+  /**
+   * Runs a trial start on a copy of the last snapshot, because a function might not start without
+   * its data. A large volume gives an empty directory. The live files are never mounted.
+   */
   async tryOnCopy(spec: FnSpec, start: (mount: VolumeMount) => Promise<Trial>): Promise<Trial> {
     await this.deps.cluster.readBarrier.linearize()
     const volume = this.view.get(spec.volume?.name ?? '')
@@ -381,9 +406,15 @@ export class NodeVolumes implements AsyncDisposable {
       const fields = { volume: home.first.name, reason: home.snapshotFailure ?? 'it took too long' }
       this.deps.log.warn(fields, 'no last snapshot was taken; only this node has the latest writes')
     })
-    await Promise.allSettled([this.view.announceStop(), ...saveAll])
+    for (const result of await Promise.allSettled([this.view.announceStop(), ...saveAll])) {
+      if (result.status === 'rejected') asFndError(result.reason, { operation: 'saving volumes' })
+    }
   }
 
+  /**
+   * Discards the directories of saved epochs and of deleted volumes. Any other former directory may
+   * have the only copy of some writes, so it is kept and listed in `setAside`.
+   */
   #sweep(): void {
     const volumes = new Map(this.view.all().map(one => [one.id, one]))
     const own = this.dirs.list().flatMap(local => {
@@ -394,6 +425,8 @@ export class NodeVolumes implements AsyncDisposable {
         volume?.savedEpochs.includes(local.epoch) ??
         this.deps.cluster.state.isVolumeDeleted(local.id)
       if (!isObsolete) return { name: volume?.name ?? local.id, dir }
+      const isLive = ({ volume }: Home) => volume !== undefined && this.dirs.dirOf(volume) === dir
+      assert(!this.reconciler.homes.values().some(isLive), 'a live directory is never discarded')
       this.dirs.discard(dir)
       return []
     })
@@ -408,6 +441,7 @@ export class NodeVolumes implements AsyncDisposable {
       .map(({ dir }) => ({ name, dir }))
   }
 
+  /** Removes the packs that no snapshot needs, judging by up-to-date rows. */
   async #collect(): Promise<void> {
     const { cluster, packs } = this.deps
     await cluster.readBarrier.linearize()

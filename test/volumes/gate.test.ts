@@ -23,3 +23,9 @@ test('a snapshot freezes every service that shares the volume, and then thaws th
   })
   expect([during, [...frozen]]).toEqual([['web', 'worker'], []])
 })
+
+test("freezing without the gate's lock is a bug, also after a holder has failed", async () => {
+  const gate = new VolumeGate()
+  await expect(gate.frozen(() => Promise.reject(new Error('failed')))).rejects.toThrow('failed')
+  await expect(gate.freezeWriters()).rejects.toThrow('broken invariant')
+})

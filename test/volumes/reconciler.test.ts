@@ -7,6 +7,7 @@ import { changedVolume, type Volume, type VolumeChange } from '../../src/model/v
 import type { Contact } from '../../src/volumes/decide.ts'
 import type { CaptureOptions } from '../../src/volumes/deps.ts'
 import { VolumeReconciler } from '../../src/volumes/reconciler.ts'
+import { collectFaults } from '../faults.ts'
 
 beforeEach(() => void jest.useFakeTimers())
 afterEach(() => void jest.useRealTimers())
@@ -55,7 +56,9 @@ function openLeader(volumes: Volume[]) {
     readBarrier: { confirmedMs: Number.MAX_SAFE_INTEGER },
     peers: {
       states: () => world.connected.map(id => ({ id, isConnected: true })),
-      call: async () => ({ head: world.contactOf2 }),
+      call: async (_: number, method: string) => ({
+        head: method === 'volume.stage' ? true : world.contactOf2,
+      }),
     },
   }
   const disk = {
@@ -72,6 +75,8 @@ function openLeader(volumes: Volume[]) {
     versionsOf: () => new Map(),
     settingsOf: () => ({ limitBytes: 1, failsOver: true }),
     fittingNodes: async () => undefined,
+    evict: async () => undefined,
+    onGateChange: () => undefined,
   }
   const log = pino({ level: 'silent' })
   const control = new VolumeReconciler({ cluster, disk, users, log } as never)
@@ -143,4 +148,21 @@ test('after a start, a home that has not been seen yet gets ten minutes', async 
   expect(node.view.get('a/f')).toMatchObject({ home: 3, phase: 'open' })
   await pass(30)
   expect(node.view.get('a/f')?.home).toBe(1)
+})
+
+test('a gate that opens during a handover fails it, and the next try hands over', async () => {
+  using faults = collectFaults()
+  using node = openLeader([aVolume('a/f', 1)])
+  await pass(1)
+  node.files.pauseMs = 2000
+  await node.view.change(aVolume('a/f', 1), { do: 'move', to: 2 })
+  for (let step = 0; step < 100 && node.view.get('a/f')?.phase !== 'closing'; step++)
+    await pass(0.25)
+  await pass(1)
+  node.homes.get('a/f')?.gate.open('f', 'opened by a bug')
+  await pass(1.5)
+  expect(faults.all).toMatchObject([{ message: expect.stringContaining('the gate stays closed') }])
+  expect(node.view.get('a/f')).toMatchObject({ home: 1, epoch: 1, savedEpochs: [] })
+  await pass(5)
+  expect(node.view.get('a/f')).toMatchObject({ home: 2, epoch: 2, savedEpochs: [1] })
 })

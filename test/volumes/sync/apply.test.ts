@@ -250,10 +250,11 @@ test('only the writers above a subpath are frozen while it is mounted', async ()
       mounts: [{ ...mount, ...own }],
     })
   }
-  const outer = await freezeWritersAbove(gate, [{ ...mount, subpath: 'a/b' }])
-  await (await gate.freezeWriters())[Symbol.asyncDispose]()
-  expect([...frozen]).toEqual(['outer'])
-  await outer[Symbol.asyncDispose]()
+  await gate.withoutStarts(async () => {
+    await using _ = await freezeWritersAbove(gate, [{ ...mount, subpath: 'a/b' }])
+    await (await gate.freezeWriters())[Symbol.asyncDispose]()
+    expect([...frozen]).toEqual(['outer'])
+  })
   expect(frozen.size).toBe(0)
 })
 
