@@ -9,11 +9,12 @@ import { until } from '../until.ts'
 
 /** The runner's only job is a shell script, whose `$0` is a file for process ids. */
 function startRunner(script: string, pidFile: string) {
+  const command = JSON.stringify(['bash', '-c', script, pidFile])
   const source = `
     import { runCommand } from './scripts/testing/command.ts'
     import { exitWithCounts, runSteps } from './scripts/testing/runner.ts'
     const run = async () => {
-      const { code, ...result } = await runCommand(${JSON.stringify(['bash', '-c', script, pidFile])})
+      const { code, ...result } = await runCommand(${command})
       return { ...result, passed: code === 7 ? 1 : 0, failed: code === 7 ? 0 : 1 }
     }
     const job = { name: 'job', sharing: 'normal', expected: { seconds: 1, cpuSeconds: 1 }, run }
