@@ -50,11 +50,13 @@ function listDescendants(): number[] {
 export function adoptOrphans(isAwaited: (pid: number) => boolean): void {
   const result = syscall('prctl', PR_SET_CHILD_SUBREAPER, 1)
   if (result < 0) throw new Error(`The runner cannot adopt its jobs' daemons: errno ${-result}.`)
-  process.on('SIGCHLD', () => {
-    for (const { pid, parent, hasExited } of listProcesses()) {
-      if (parent === process.pid && hasExited && !isAwaited(pid)) syscall('wait4', pid, 0, WNOHANG)
-    }
-  })
+  process.on('SIGCHLD', () => reapChildren(isAwaited))
+}
+
+function reapChildren(isAwaited: (pid: number) => boolean = () => false): void {
+  for (const { pid, parent, hasExited } of listProcesses()) {
+    if (parent === process.pid && hasExited && !isAwaited(pid)) syscall('wait4', pid, 0, WNOHANG)
+  }
 }
 
 /** Sends the signal once to each descendant, also to new ones. Returns those that outlast it. */
@@ -62,6 +64,8 @@ function signalUntilGone(signal: NodeJS.Signals, timeoutMs: number): number[] {
   const deadlineMs = performance.now() + timeoutMs
   const signalled = new Set<number>()
   for (;;) {
+    // The init of a pid namespace cannot exit until all processes in there have been reaped.
+    reapChildren()
     const left = listDescendants()
     if (left.length === 0 || performance.now() > deadlineMs) return left
     for (const pid of left.filter(one => !signalled.has(one))) {

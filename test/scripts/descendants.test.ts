@@ -29,15 +29,17 @@ function waitForPids(pidFile: string, count: number): Promise<number[]> {
   })
 }
 
-/** A daemon has no parent, and shares neither a process group nor variables with its job. */
-const daemon = (script: string) => `(set -m; env -i sh -c '${script}' "$0" &)`
+/** A daemon has no parent, and shares neither group nor variables with its job, which is `$1`. */
+const daemon = (script: string) => `(set -m; env -i sh -c '${script}' "$0" $$ &)`
 const stay = 'echo $$ >> "$0"; exec sleep 100'
 
 test('SIGTERM ends the servers and daemons of a job, and no other process', async () => {
   using dir = temporaryDir()
   const pidFile = join(dir.path, 'pids')
   await using other = Bun.spawn(['sleep', '100'])
-  const graceful = 'trap ": > $0.stopped; exit" TERM; echo $$ >> "$0"; while :; do sleep 1; done'
+  // Like the init of a machine, this daemon cannot exit until another process has been reaped.
+  const graceful = `stop() { while [ -e /proc/$1 ]; do sleep 0.1; done; : > "$0.stopped"; exit; }
+    trap "stop $1" TERM; echo $$ >> "$0"; while :; do sleep 1; done`
   const script = [`sh -c '${stay}' "$0" &`, daemon(graceful), daemon(`trap "" TERM; ${stay}`), stay]
   await using runner = startRunner(script.join('\n'), pidFile)
   const pids = await waitForPids(pidFile, 4)
