@@ -1,6 +1,6 @@
 /** A backup holds a volume as it was, or says that it does not. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buildBundleContent } from '../../src/bundler/content.ts'
 import { buildInputsOf, buildWarnings } from '../../src/cli/deploy/build/inputs.ts'
@@ -101,9 +101,10 @@ test('an incomplete backup says so everywhere, and leaves the complete one', asy
   expect(await fnd.currentMetric('fnd_backup_timestamp_seconds')).toBe(Date.parse(savedAt) / 1000)
   expect(await user.fails('backup night')).toContain('exists')
   // No snapshot can hold such a path.
-  const options = { cwd: fnd.dataDir, absolute: true }
-  const [database] = new Bun.Glob('volumes/*/1/files/data/app.db').scanSync(options)
-  expect(database).toBeDefined()
+  const { items } = await fnd.api('GET', '/fnd/v1/volumes')
+  const { id } = items.find((one: { function: string }) => one.function === 'shop/web').storage
+  const database = join(fnd.dataDir, 'volumes', id, '1/files/data/app.db')
+  expect(existsSync(database)).toBe(true)
   mkdirSync(`${database}.d${'/d'.repeat(210)}`, { recursive: true })
   using _ = { [Symbol.dispose]: () => rmSync(`${database}.d`, { recursive: true }) }
   const stderr = expect.stringMatching(/lacks the writes to the volume shop\/web since.*200 levels/)

@@ -1,5 +1,5 @@
 /** A `node:http` handler that fails never looks like a success, wherever it runs. */
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
 import { Fnd } from '../e2e/fnd.ts'
 import { enqueue, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
@@ -39,6 +39,8 @@ describe.each([
     using work = new Workspace(fnd, files)
     ;({ url } = await work.json(`deploy ${path} --attempts 3 --retry-delay 20ms`))
   }, 60_000)
+  // An earlier test may have left an instance that is exiting, and that would fail any request.
+  beforeEach(() => until(async () => (await (await fetch(url)).text()) === 'ok'), 60_000)
 
   test.each(['logs', 'json', 'throws', 'rejects'])("logs no frame of fnd's: %s", async way => {
     const id = (await fetch(`${url}?${way}`)).headers.get('fn-call-id')
