@@ -54,15 +54,15 @@ test('pruning and the removal of an app keep the data, and say so', async () => 
     [`${name}/func.yaml`]: `name: ${name}\n${more}`,
     [`${name}/index.js`]: counter('data'),
   })
-  using user = new Workspace(fnd, project('count', 'volumes: [data]\n'))
+  using user = new Workspace(fnd, project('tally', 'volumes: [data]\n'))
   using other = new Workspace(fnd, project('other'))
   await user.ok('deploy . --no-check')
-  let count = await user.ok('call kept/count')
+  let count = await user.ok('call kept/tally')
   for (const removal of ['deploy . --prune --no-check', 'apps rm kept --recursive']) {
-    expect((await other.run(removal)).stderr).toMatch(/kept\/count .* its data is kept/)
+    expect((await other.run(removal)).stderr).toMatch(/kept\/tally .* its data is kept/)
     await user.ok('deploy . --no-check')
     count = `x${count}`
-    expect(await user.ok('call kept/count')).toBe(count)
+    expect(await user.ok('call kept/tally')).toBe(count)
   }
 }, 120_000)
 
