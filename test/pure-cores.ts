@@ -21,7 +21,7 @@ export const coreFiles = [
   /^src\/ports\/primary-choice\.ts$/,
   /^src\/(processes\/(enter\/choose|pipefail)|exec\/docker\/enter\/members)\.ts$/,
   /^src\/webhook\/decide\.ts$/,
-  /^src\/volumes\/(decide|retention)\.ts$/,
+  /^src\/volumes\/(decide|snapshots\/retention)\.ts$/,
   /^src\/queue\/(dispatch|growth|pacing\/(start-rate|service-limit))\.ts$/,
 ]
 /** Pure helper files that a core may import. They obey the same rules. */

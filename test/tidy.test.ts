@@ -29,7 +29,7 @@ const simulatedFiles = [
   /^src\/cluster\/members\/(announcer|cluster-rpc|cluster-view|departure|leadership-transfer)\.ts$/,
   /^src\/cluster\/members\/(members|node-rows|reconfigurer|upgrade-gate)\.ts$/,
   /^src\/keys\/(reseal|rotation)\.ts$/,
-  /^src\/volumes\/(arrivals|reconciler|evacuation|gate|home|view)\.ts$/,
+  /^src\/volumes\/(moves\/(arrivals|evacuation)|reconciler|gate|home|view)\.ts$/,
   /^src\/processes\/(coordinator|formations|supervisor)\.ts$/,
 ]
 
@@ -72,7 +72,7 @@ const consoleHelpers = [
   'src/model/deploys/rollout-text.ts',
   'src/model/deploys/version-changes.ts',
   'src/offsite/remarks.ts',
-  'src/volumes/sharing-texts.ts',
+  'src/volumes/messages/sharing-texts.ts',
   'src/model/services/state.ts',
   'src/wire/client.ts',
 ]

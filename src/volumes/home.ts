@@ -27,11 +27,11 @@ import {
   type Volume,
   type VolumeSnapshot,
 } from '../model/volume.ts'
-import type { Arrivals } from './arrivals.ts'
 import { isFenced, mayWrite, nextLease } from './decide.ts'
 import type { VolumeDeps } from './deps.ts'
 import { closeReasons, VolumeGate } from './gate.ts'
 import { SharedLock } from './locks/shared-lock.ts'
+import type { Arrivals } from './moves/arrivals.ts'
 import type { SnapshotGroup } from './snapshots/group.ts'
 import { type SnapshotOptions, Snapshotter } from './snapshots/snapshotter.ts'
 import { Switching } from './switching.ts'

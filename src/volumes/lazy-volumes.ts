@@ -15,11 +15,11 @@ import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { WireVolume } from '../wire/volumes.ts'
 import type { UnwrittenSnapshot } from './copying/reading.ts'
-import type { Evacuation } from './evacuation.ts'
-import type { LiveSubfolders } from './live-subfolders.ts'
 import { VolumeMembers } from './members.ts'
+import type { LiveSubfolders } from './mounting/live-subfolders.ts'
+import type { Evacuation } from './moves/evacuation.ts'
 import type { NodeVolumes, NodeVolumesDeps } from './node-volumes.ts'
-import type { OperatorCommands } from './operator-commands.ts'
+import type { OperatorCommands } from './operator/operator-commands.ts'
 import type { ChangedService, FileRefresher } from './sync/refresher.ts'
 
 interface Loaded {
@@ -208,10 +208,10 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
   #load(): Promise<Loaded> {
     this.#loading ??= this.#deps.promise.then(async deps => {
       const { NodeVolumes } = await import('./node-volumes.ts')
-      const { OperatorCommands } = await import('./operator-commands.ts')
-      const { Evacuation } = await import('./evacuation.ts')
+      const { OperatorCommands } = await import('./operator/operator-commands.ts')
+      const { Evacuation } = await import('./moves/evacuation.ts')
       const { FileRefresher } = await import('./sync/refresher.ts')
-      const { LiveSubfolders } = await import('./live-subfolders.ts')
+      const { LiveSubfolders } = await import('./mounting/live-subfolders.ts')
       const service = new NodeVolumes(deps, this.#members)
       const evacuation = new Evacuation(this.#cluster, service.view, service.placement)
       const refresher = new FileRefresher(service)

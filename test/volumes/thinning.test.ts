@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import type { PackSizes, SnapshotReason, StoredSnapshot } from '../../src/model/volume.ts'
-import { snapshotsToDrop } from '../../src/volumes/retention.ts'
 import { type History, planThinning } from '../../src/volumes/room/thinning.ts'
+import { snapshotsToDrop } from '../../src/volumes/snapshots/retention.ts'
 
 const minuteMs = 60_000
 

@@ -67,7 +67,7 @@ async function mountablePaths({ replicator }: ClusterParts, change: WrittenFn): 
   const old = before?.fn
   if (old?.image === image && Bun.deepEquals(volumeSettings(old.annotations).paths, paths))
     return []
-  const { isShipped } = await import('../../volumes/paths.ts')
+  const { isShipped } = await import('../../volumes/mounting/paths.ts')
   const fetching = replicator.ensure(image.slice('bundle:'.length))
   // The rollout reports code that is missing, and a rollback must not be refused for it here.
   const bundle = await (isRollback(change) ? fetching.catch(ignoreOperational) : fetching)

@@ -20,7 +20,7 @@ import type { Command } from '../../store/state/commands.ts'
 import { mapSteps, stepsIn } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { FnChange, Transition } from '../../store/state/transition.ts'
-import { afterRollbackText } from '../../volumes/path-notices.ts'
+import { afterRollbackText } from '../../volumes/messages/path-notices.ts'
 import { type Facts, forWrittenFns, isRollback, isWritten, type Rule } from './rule.ts'
 
 /** Adds each service's layout to the step that writes it. Throws `FndError` if there is none. */

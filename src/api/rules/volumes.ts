@@ -8,8 +8,8 @@ import type { Fn } from '../../model/objects.ts'
 import { annotationKeyOf, readSettings } from '../../model/setting.ts'
 import { usesNamedVolumes, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
 import type { FnState } from '../../store/state/transition.ts'
-import { fileNotices, removalNotice } from '../../volumes/path-notices.ts'
-import { sizeText } from '../../volumes/texts.ts'
+import { fileNotices, removalNotice } from '../../volumes/messages/path-notices.ts'
+import { sizeText } from '../../volumes/messages/texts.ts'
 import { forWrittenFns, isRollback, type Rule } from './rule.ts'
 
 function pathsOf(state: FnState | undefined): readonly string[] {

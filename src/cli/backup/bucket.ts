@@ -11,7 +11,7 @@ import {
   offsiteKeyPrefix,
 } from '../../model/offsite.ts'
 import { locateBucket } from '../../offsite/bucket/address.ts'
-import { sizeText } from '../../volumes/texts.ts'
+import { sizeText } from '../../volumes/messages/texts.ts'
 import type { WireOffsiteProgress } from '../../wire/offsite.ts'
 import type { Session } from '../session.ts'
 import type { Terminal } from '../terminal.ts'

@@ -17,7 +17,7 @@ import {
   LostPartError,
   type OpenedBackup,
 } from '../../store/snapshot/backup.ts'
-import { ageText } from '../../volumes/texts.ts'
+import { ageText } from '../../volumes/messages/texts.ts'
 import type { Session } from '../session.ts'
 import type { Terminal } from '../terminal.ts'
 import { bucketOf, makeProgressLine, readKeyFile } from './bucket.ts'

@@ -1,4 +1,4 @@
-import { pathsText, usersOf } from '../../volumes/sharing-texts.ts'
+import { pathsText, usersOf } from '../../volumes/messages/sharing-texts.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
 import { bytes, duration } from '../lib/format.ts'
 import { appOf } from '../lib/route.ts'

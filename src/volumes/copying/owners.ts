@@ -6,8 +6,8 @@ import { FndError } from '../../base/errors.ts'
 import { openToAll } from '../../exec/service/copies.ts'
 import type { IdOffsets } from '../disk/shift-owners.ts'
 import type { Home } from '../home.ts'
-import { markedRanges } from '../id-ranges.ts'
-import { hasOwnUser } from '../mounts.ts'
+import { markedRanges } from '../mounting/id-ranges.ts'
+import { hasOwnUser } from '../mounting/mounts.ts'
 import type { NodeVolumes } from '../node-volumes.ts'
 
 /** Lets the app write to the files in `dir`, which are about to be moved into `base`. */

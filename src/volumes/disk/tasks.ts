@@ -2,7 +2,7 @@
 
 import { assert, FndError } from '../../base/errors.ts'
 import { removeTree } from '../../exec/files/remove-tree.ts'
-import { finishFill } from '../filling.ts'
+import { finishFill } from '../mounting/filling.ts'
 import {
   applyProjectFiles,
   findChangedMounts,

@@ -2,7 +2,7 @@
 
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { hasDirectory } from '../nesting.ts'
+import { hasDirectory } from '../mounting/nesting.ts'
 
 export interface RescuedSet {
   /** The same on every node, so that a repeated upload adds no second copy. */

@@ -16,7 +16,7 @@ import type { ClusterParts } from '../../cluster/parts.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
 import { packPath, unpackInto } from '../copying/archive.ts'
 import type { Directories } from '../directories.ts'
-import { hasDirectory, moveUnlessTaken } from '../nesting.ts'
+import { hasDirectory, moveUnlessTaken } from '../mounting/nesting.ts'
 import { keyPattern, listRescuedSets, type RescuedSet } from './rescued-sets.ts'
 
 const uploadMethod = new PeerUpload('volume.rescued-files', {

@@ -8,7 +8,7 @@ import { truncateSync } from 'node:fs'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import { diskUsage } from '../../health/disk.ts'
 import { ballastBytesOf, ballastPathOf, spaceForVolumes } from '../../store/disk/volume-space.ts'
-import { totalBytes } from '../texts.ts'
+import { totalBytes } from '../messages/texts.ts'
 import { ballastBytesMax, ballastBytesMin } from './ballast.ts'
 
 const mib = 2 ** 20

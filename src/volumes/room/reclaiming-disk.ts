@@ -10,7 +10,7 @@ import type { PackSizes, StoredSnapshot, Volume } from '../../model/volume.ts'
 import type { CaptureOptions, VolumeDisk } from '../deps.ts'
 import type { Captured } from '../disk/capture.ts'
 import { NoRoomError } from '../disk/pack-writer.ts'
-import { sizeText, totalBytes } from '../texts.ts'
+import { sizeText, totalBytes } from '../messages/texts.ts'
 import { ballastBytesMax } from './ballast.ts'
 import type { Reclaimer, ReclaimerDeps } from './reclaimer.ts'
 

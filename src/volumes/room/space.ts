@@ -23,7 +23,7 @@ import type { VolumeUsers } from '../deps.ts'
 import type { Directories } from '../directories.ts'
 import { closeReasons, type VolumeGate } from '../gate.ts'
 import type { Home } from '../home.ts'
-import { sizeText, totalBytes } from '../texts.ts'
+import { sizeText, totalBytes } from '../messages/texts.ts'
 import {
   type BallastFacts,
   ballastBytesMax,

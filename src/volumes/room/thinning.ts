@@ -1,7 +1,7 @@
 /** Decides which snapshots are deleted when a disk is short of space. Pure. */
 
 import type { StoredSnapshot, Volume } from '../../model/volume.ts'
-import { firstUndoPoints } from '../retention.ts'
+import { firstUndoPoints } from '../snapshots/retention.ts'
 
 export interface History {
   readonly volume: Volume

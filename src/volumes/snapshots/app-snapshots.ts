@@ -11,7 +11,7 @@ import { pollUntil, withTimeout } from '../../base/time/wait.ts'
 import { appOfVolume, routine, type Volume } from '../../model/volume.ts'
 import type { VolumeDeps } from '../deps.ts'
 import type { Home } from '../home.ts'
-import { ageText } from '../texts.ts'
+import { ageText } from '../messages/texts.ts'
 import type { VolumeView } from '../view.ts'
 import { SnapshotGroup } from './group.ts'
 import {

@@ -15,10 +15,10 @@ import {
 import { isIdle } from '../decide.ts'
 import type { VolumeDeps } from '../deps.ts'
 import type { VolumeGate } from '../gate.ts'
-import { snapshotsToDrop } from '../retention.ts'
-import { totalBytes } from '../texts.ts'
+import { totalBytes } from '../messages/texts.ts'
 import type { VolumeView } from '../view.ts'
 import type { SnapshotGroup } from './group.ts'
+import { snapshotsToDrop } from './retention.ts'
 import {
   atRiskMsMax,
   defaultIntervalMs,

@@ -4,7 +4,7 @@ import { shellWord } from '../../base/shell-word.ts'
 import type { Warning } from '../../model/health.ts'
 import type { Volume } from '../../model/volume.ts'
 import type { Home } from '../home.ts'
-import { ageText, lastSnapshotText } from '../texts.ts'
+import { ageText, lastSnapshotText } from '../messages/texts.ts'
 
 export interface PauseContext {
   /** A service that mounts the volume. */

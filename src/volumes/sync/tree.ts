@@ -27,7 +27,7 @@ import { hashFile } from '../../base/files/hash-file.ts'
 import { sqliteLogSuffixes } from '../../base/files/sqlite-file.ts'
 import type { Ids } from '../../model/images/file-modes.ts'
 import { parentOf } from '../../store/bundles/trees/entries.ts'
-import { isPlaceholder } from '../filling.ts'
+import { isPlaceholder } from '../mounting/filling.ts'
 import { type Content, directory, foreign, joinPath, linkPrefix } from './decide.ts'
 
 const isRoot = process.geteuid?.() === 0

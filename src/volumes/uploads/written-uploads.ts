@@ -15,7 +15,7 @@ import { claimFileOf, writtenUploadsDirOf } from '../../exec/docker/upload-claim
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
 import { entriesOfPath, packEntries, unpackInto } from '../copying/archive.ts'
 import type { Directories } from '../directories.ts'
-import { moveUnlessTaken } from '../nesting.ts'
+import { moveUnlessTaken } from '../mounting/nesting.ts'
 import { listUploadSets, type UploadSet } from './sets.ts'
 
 const sendMethod = new PeerUpload('volume.written-upload', {

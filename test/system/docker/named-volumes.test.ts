@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { chmodSync, chownSync, cpSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
-import { beginFill } from '../../../src/volumes/filling.ts'
+import { beginFill } from '../../../src/volumes/mounting/filling.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import {

@@ -9,7 +9,7 @@ import {
   restoreCommand,
 } from '../../../src/cli/apps/volumes/restore/plan.ts'
 import type { StoredSnapshot } from '../../../src/model/volume.ts'
-import { snapshotsToDrop } from '../../../src/volumes/retention.ts'
+import { snapshotsToDrop } from '../../../src/volumes/snapshots/retention.ts'
 
 const timeOf = (second: number) => new Date(second * 1000).toISOString()
 

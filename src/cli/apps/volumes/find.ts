@@ -1,7 +1,7 @@
 /** Finds a volume by its own name, or by that of a function that mounts it. */
 
 import { CliError } from '../../../base/cli-error.ts'
-import { pathsText, usersOf } from '../../../volumes/sharing-texts.ts'
+import { pathsText, usersOf } from '../../../volumes/messages/sharing-texts.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import type { FndClient } from '../../client.ts'
 import { explainGroup } from '../../objects.ts'

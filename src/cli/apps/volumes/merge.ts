@@ -2,7 +2,7 @@
 
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
-import { usersOf } from '../../../volumes/sharing-texts.ts'
+import { usersOf } from '../../../volumes/messages/sharing-texts.ts'
 import { switchFns } from '../../changes.ts'
 import { confirmLoss } from '../../confirm.ts'
 import { checkServices } from '../../service-states.ts'

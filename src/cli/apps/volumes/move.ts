@@ -2,7 +2,7 @@
 
 import { CliError } from '../../../base/cli-error.ts'
 import { appOfVolume } from '../../../model/volume.ts'
-import { ageText, sizeText, takenText } from '../../../volumes/texts.ts'
+import { ageText, sizeText, takenText } from '../../../volumes/messages/texts.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'
 import { confirmLoss } from '../../confirm.ts'

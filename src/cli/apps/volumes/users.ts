@@ -2,7 +2,7 @@
 
 import { stopGroupsOf } from '../../../model/services/order.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
-import { usersOf } from '../../../volumes/sharing-texts.ts'
+import { usersOf } from '../../../volumes/messages/sharing-texts.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import { requireFn } from '../../objects.ts'
 import type { Session } from '../../session.ts'

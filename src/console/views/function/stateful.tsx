@@ -3,7 +3,7 @@
 import type { ComponentChildren } from 'preact'
 import { nounOf } from '../../../model/fn-noun.ts'
 import { serviceNameOf } from '../../../model/services/names.ts'
-import { usersOf } from '../../../volumes/sharing-texts.ts'
+import { usersOf } from '../../../volumes/messages/sharing-texts.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
 import { hasVolume } from '../../lib/fn-page.ts'
 import { capitalised, count, none } from '../../lib/format.ts'

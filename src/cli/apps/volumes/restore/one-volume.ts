@@ -2,7 +2,7 @@
 
 import { restoredGroupText } from '../../../../model/services/replica-groups.ts'
 import { appOfVolume } from '../../../../model/volume.ts'
-import { takenText } from '../../../../volumes/texts.ts'
+import { takenText } from '../../../../volumes/messages/texts.ts'
 import type { WireVolume, WireVolumeSnapshot } from '../../../../wire/volumes.ts'
 import type { FndClient } from '../../../client.ts'
 import { confirmLoss } from '../../../confirm.ts'

@@ -2,7 +2,7 @@
 
 import { CliError } from '../../../../base/cli-error.ts'
 import { shellWord } from '../../../../base/shell-word.ts'
-import { ageText } from '../../../../volumes/texts.ts'
+import { ageText } from '../../../../volumes/messages/texts.ts'
 import type { WireDeployRecord } from '../../../../wire/versions.ts'
 import type { WireVolume, WireVolumeSnapshot } from '../../../../wire/volumes.ts'
 

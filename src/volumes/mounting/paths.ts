@@ -2,11 +2,11 @@
 
 import { lstatSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { FndError } from '../base/errors.ts'
-import { systemDirs } from '../exec/process/namespaces/shared-paths.ts'
-import { stepsTo } from '../exec/service/volume-mounts.ts'
-import type { Bundle } from '../store/bundles/bundles.ts'
-import { fileAdvice } from './path-notices.ts'
+import { FndError } from '../../base/errors.ts'
+import { systemDirs } from '../../exec/process/namespaces/shared-paths.ts'
+import { stepsTo } from '../../exec/service/volume-mounts.ts'
+import type { Bundle } from '../../store/bundles/bundles.ts'
+import { fileAdvice } from '../messages/path-notices.ts'
 
 /** A service in a monorepo runs below the root of its bundle. */
 export function mountPathOf(bundle: Bundle | undefined, path: string): string {

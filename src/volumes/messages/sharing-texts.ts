@@ -1,5 +1,5 @@
 /** Describes what mounts a volume, for the command line and the console. Pure. */
-import type { WireVolume } from '../wire/volumes.ts'
+import type { WireVolume } from '../../wire/volumes.ts'
 
 /** The functions that mount the volume, as `app/function`. */
 export function usersOf({ function: name, paths }: WireVolume): string[] {

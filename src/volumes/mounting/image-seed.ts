@@ -1,12 +1,12 @@
 /** Gives a new volume the files and the owner that a service's image has at its path. */
 
 import { chmod, chown, lstat, mkdir, readdir } from 'node:fs/promises'
-import type { DockerRuntime } from '../exec/docker/open.ts'
-import type { ImageFiles } from '../exec/docker/service/image-files.ts'
-import type { UserIds } from '../exec/docker/service/plan.ts'
-import type { FnSpec } from '../exec/driver.ts'
-import { targetOf } from '../model/images/volumes.ts'
-import { unpackInto } from './copying/archive.ts'
+import type { DockerRuntime } from '../../exec/docker/open.ts'
+import type { ImageFiles } from '../../exec/docker/service/image-files.ts'
+import type { UserIds } from '../../exec/docker/service/plan.ts'
+import type { FnSpec } from '../../exec/driver.ts'
+import { targetOf } from '../../model/images/volumes.ts'
+import { unpackInto } from '../copying/archive.ts'
 
 export interface ImageSeed {
   readonly spec: FnSpec

@@ -3,30 +3,30 @@
 import { chmodSync, existsSync, lstatSync } from 'node:fs'
 import { rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { fsyncDir, makeDir } from '../base/files/fsync.ts'
-import { operationalError } from '../cluster/files/kind.ts'
-import { containerUid, isConfined } from '../exec/docker/container-spec.ts'
-import type { FnSpec } from '../exec/driver.ts'
-import type { MountPoint, VolumeDir, VolumeMount } from '../exec/files/volume.ts'
-import type { ActiveMount } from '../model/named-volumes/active.ts'
-import { stopTimeoutMsOf } from '../model/settings.ts'
-import { sourceOf } from './directories.ts'
-import type { VolumeGate } from './gate.ts'
-import { shiftToRange } from './id-ranges.ts'
-import { copyFromImage, findImageUser } from './image-seed.ts'
-import type { MountDeps } from './mount-deps.ts'
-import { addMountPoints, applyStatedMode, fillIfEmpty } from './named-mounts.ts'
-import { hasDirectory, innerPathsOf, narrowTo, widenTo } from './nesting.ts'
-import type { Adoption } from './outside/adoption.ts'
-import { isShipped, mountPathOf } from './paths.ts'
-import { addSubfolders } from './subfolders.ts'
+import { fsyncDir, makeDir } from '../../base/files/fsync.ts'
+import { operationalError } from '../../cluster/files/kind.ts'
+import { containerUid, isConfined } from '../../exec/docker/container-spec.ts'
+import type { FnSpec } from '../../exec/driver.ts'
+import type { MountPoint, VolumeDir, VolumeMount } from '../../exec/files/volume.ts'
+import type { ActiveMount } from '../../model/named-volumes/active.ts'
+import { stopTimeoutMsOf } from '../../model/settings.ts'
+import { sourceOf } from '../directories.ts'
+import type { VolumeGate } from '../gate.ts'
+import type { Adoption } from '../outside/adoption.ts'
 import {
   findActiveMounts,
   freezeWritersAbove,
   type MountContext,
   prepareSubpath,
   syncProjectFiles,
-} from './sync/mounts.ts'
+} from '../sync/mounts.ts'
+import { shiftToRange } from './id-ranges.ts'
+import { copyFromImage, findImageUser } from './image-seed.ts'
+import type { MountDeps } from './mount-deps.ts'
+import { addMountPoints, applyStatedMode, fillIfEmpty } from './named-mounts.ts'
+import { hasDirectory, innerPathsOf, narrowTo, widenTo } from './nesting.ts'
+import { isShipped, mountPathOf } from './paths.ts'
+import { addSubfolders } from './subfolders.ts'
 
 /** The sources of what a function has written before it had a volume. */
 export interface EarlierFiles {

@@ -2,17 +2,17 @@
 
 import { chmodSync, existsSync, lstatSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
-import { FndError } from '../base/errors.ts'
-import { makeDir } from '../base/files/fsync.ts'
-import * as is from '../base/shape.ts'
-import { shellWord } from '../base/shell-word.ts'
-import { sleep } from '../base/time/wait.ts'
-import { operationalError } from '../cluster/files/kind.ts'
-import { inHead, nothing } from '../cluster/link/formats.ts'
-import { PeerMethod } from '../cluster/link/peer-method.ts'
-import { PeerUpload } from '../cluster/link/peer-stream.ts'
-import type { ClusterParts } from '../cluster/parts.ts'
-import type { DirsByName } from '../model/named-volumes/layout.ts'
+import { FndError } from '../../base/errors.ts'
+import { makeDir } from '../../base/files/fsync.ts'
+import * as is from '../../base/shape.ts'
+import { shellWord } from '../../base/shell-word.ts'
+import { sleep } from '../../base/time/wait.ts'
+import { operationalError } from '../../cluster/files/kind.ts'
+import { inHead, nothing } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import { PeerUpload } from '../../cluster/link/peer-stream.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
+import type { DirsByName } from '../../model/named-volumes/layout.ts'
 import {
   namedVolumesSince,
   routine,
@@ -20,33 +20,33 @@ import {
   type Volume,
   type VolumeChange,
   type VolumeSnapshot,
-} from '../model/volume.ts'
-import { layoutSetting, mountedDirsOf, volumeNameOf } from '../model/volume-settings.ts'
-import { spaceForVolumes } from '../store/disk/volume-space.ts'
-import type { WireVolume } from '../wire/volumes.ts'
-import { innermostFirst, isEncodedPath, namedDirsOf, namesOf, storedPathOf } from './addressing.ts'
-import { unpackInto } from './copying/archive.ts'
-import { type CopyOutcome, isCopyOutcome } from './copying/outcome.ts'
-import { giveToApp, keptOwnersFor } from './copying/owners.ts'
+} from '../../model/volume.ts'
+import { layoutSetting, mountedDirsOf, volumeNameOf } from '../../model/volume-settings.ts'
+import { spaceForVolumes } from '../../store/disk/volume-space.ts'
+import type { WireVolume } from '../../wire/volumes.ts'
+import { unpackInto } from '../copying/archive.ts'
+import { type CopyOutcome, isCopyOutcome } from '../copying/outcome.ts'
+import { giveToApp, keptOwnersFor } from '../copying/owners.ts'
 import {
   type Selection,
   takeUnwrittenSnapshot,
   tarOfDirectory,
   tarOfSnapshot,
   type UnwrittenSnapshot,
-} from './copying/reading.ts'
-import { sourceOf } from './directories.ts'
-import { replaceDirectory } from './disk/system.ts'
-import { checkMayUseSnapshot, checkStaysApart, planReplacement } from './groups/checks.ts'
-import type { Home } from './home.ts'
-import { isIdMarker } from './id-ranges.ts'
+} from '../copying/reading.ts'
+import { sourceOf } from '../directories.ts'
+import { replaceDirectory } from '../disk/system.ts'
+import { checkMayUseSnapshot, checkStaysApart, planReplacement } from '../groups/checks.ts'
+import type { Home } from '../home.ts'
+import { isIdMarker } from '../mounting/id-ranges.ts'
+import { hasDirectory, narrowTo, widenTo } from '../mounting/nesting.ts'
+import type { NodeVolumes } from '../node-volumes.ts'
+import { failedOutcome } from '../snapshots/app-snapshots.ts'
+import { type SnapshotOutcome, snapshotMethod } from '../snapshots/methods.ts'
+import { isStateFile, stateFileOf } from '../sync/state.ts'
+import { innermostFirst, isEncodedPath, namedDirsOf, namesOf, storedPathOf } from './addressing.ts'
 import { Merging } from './merging.ts'
-import { hasDirectory, narrowTo, widenTo } from './nesting.ts'
-import type { NodeVolumes } from './node-volumes.ts'
 import { VolumeReports } from './reports.ts'
-import { failedOutcome } from './snapshots/app-snapshots.ts'
-import { type SnapshotOutcome, snapshotMethod } from './snapshots/methods.ts'
-import { isStateFile, stateFileOf } from './sync/state.ts'
 
 const longMs = 6 * 3_600_000
 const pollMs = 50

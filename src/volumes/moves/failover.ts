@@ -1,14 +1,14 @@
 /** The leader's part in `--volume-failover`: asking the voters before it gives up a home. */
 
-import { ignoreOperational } from '../base/errors.ts'
-import * as is from '../base/shape.ts'
-import { inHead } from '../cluster/link/formats.ts'
-import { PeerMethod } from '../cluster/link/peer-method.ts'
-import type { Volume } from '../model/volume.ts'
-import { type Contact, contacts, isLostToMajority } from './decide.ts'
-import type { VolumeDeps } from './deps.ts'
-import { lastSnapshotText } from './texts.ts'
-import type { VolumeView } from './view.ts'
+import { ignoreOperational } from '../../base/errors.ts'
+import * as is from '../../base/shape.ts'
+import { inHead } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { Volume } from '../../model/volume.ts'
+import { type Contact, contacts, isLostToMajority } from '../decide.ts'
+import type { VolumeDeps } from '../deps.ts'
+import { lastSnapshotText } from '../messages/texts.ts'
+import type { VolumeView } from '../view.ts'
 
 const contactMethod = new PeerMethod('volume.contact', {
   request: inHead(is.object({ node: is.positive })),

@@ -21,9 +21,9 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { fsyncDirSync } from '../base/files/fsync.ts'
-import { removeTree } from '../exec/files/remove-tree.ts'
-import { stepsTo } from '../exec/service/volume-mounts.ts'
+import { fsyncDirSync } from '../../base/files/fsync.ts'
+import { removeTree } from '../../exec/files/remove-tree.ts'
+import { stepsTo } from '../../exec/service/volume-mounts.ts'
 
 /** Not 0 or 1 s after the epoch, because reproducible images give those times to their files. */
 const placeholderTime = new Date('1971-01-01T00:00:00Z')

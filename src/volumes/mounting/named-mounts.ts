@@ -2,13 +2,15 @@
 
 import { chmodSync, existsSync, lstatSync, readdirSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
-import type { DockerRuntime } from '../exec/docker/open.ts'
-import { readFilePermissions } from '../exec/docker/service/file-permissions.ts'
-import type { FnSpec } from '../exec/driver.ts'
-import type { MountPoint, VolumeDir } from '../exec/files/volume.ts'
-import { hostIdsOf } from '../model/images/file-modes.ts'
-import { isWithin } from '../model/volume-settings.ts'
-import type { Directories } from './directories.ts'
+import type { DockerRuntime } from '../../exec/docker/open.ts'
+import { readFilePermissions } from '../../exec/docker/service/file-permissions.ts'
+import type { FnSpec } from '../../exec/driver.ts'
+import type { MountPoint, VolumeDir } from '../../exec/files/volume.ts'
+import { hostIdsOf } from '../../model/images/file-modes.ts'
+import { isWithin } from '../../model/volume-settings.ts'
+import type { Directories } from '../directories.ts'
+import type { VolumeGate } from '../gate.ts'
+import { setOwner } from '../sync/tree.ts'
 import {
   addMountPoint,
   beginFill,
@@ -16,10 +18,8 @@ import {
   isUnfilled,
   lacksMountPoint,
 } from './filling.ts'
-import type { VolumeGate } from './gate.ts'
 import { copyFromImage } from './image-seed.ts'
 import { moveUnlessTaken } from './nesting.ts'
-import { setOwner } from './sync/tree.ts'
 
 export interface NamedMountDeps {
   readonly dirs: Directories

@@ -1,12 +1,12 @@
 /** Gives a running service the subfolders that a deploy has added, so that it need not restart. */
 
-import * as is from '../base/shape.ts'
-import { operationalError } from '../cluster/files/kind.ts'
-import { inHead, nothing } from '../cluster/link/formats.ts'
-import { PeerMethod } from '../cluster/link/peer-method.ts'
-import type { NodeVolumes } from './node-volumes.ts'
+import * as is from '../../base/shape.ts'
+import { operationalError } from '../../cluster/files/kind.ts'
+import { inHead, nothing } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { NodeVolumes } from '../node-volumes.ts'
+import { findActiveMounts } from '../sync/mounts.ts'
 import { addSubfolders } from './subfolders.ts'
-import { findActiveMounts } from './sync/mounts.ts'
 
 const addMethod = new PeerMethod('volume.add-subfolders', {
   request: inHead(is.object({ name: is.text, user: is.text })),

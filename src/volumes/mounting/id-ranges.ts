@@ -9,10 +9,10 @@
  */
 import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { FndError } from '../base/errors.ts'
-import { fsyncDirSync } from '../base/files/fsync.ts'
-import type { Directories } from './directories.ts'
-import { type IdOffsets, rangeIds } from './disk/shift-owners.ts'
+import { FndError } from '../../base/errors.ts'
+import { fsyncDirSync } from '../../base/files/fsync.ts'
+import type { Directories } from '../directories.ts'
+import { type IdOffsets, rangeIds } from '../disk/shift-owners.ts'
 
 const unmapped: IdOffsets = { uid: 0, gid: 0 }
 /** Cannot match the directory of a path, whose name is URL-encoded and so has no `#`. */

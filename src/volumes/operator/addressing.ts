@@ -1,12 +1,12 @@
 /** Translates between the paths that operators write and the directories of a volume. Pure. */
 
 import { posix } from 'node:path'
-import { FndError } from '../base/errors.ts'
-import type { SyncReport } from '../model/named-volumes/sync-report.ts'
-import type { Volume } from '../model/volume.ts'
-import { isWithin, mountedDirsOf, mountsOf } from '../model/volume-settings.ts'
-import type { FnRoute } from '../store/state/state.ts'
-import type { WireVolume } from '../wire/volumes.ts'
+import { FndError } from '../../base/errors.ts'
+import type { SyncReport } from '../../model/named-volumes/sync-report.ts'
+import type { Volume } from '../../model/volume.ts'
+import { isWithin, mountedDirsOf, mountsOf } from '../../model/volume-settings.ts'
+import type { FnRoute } from '../../store/state/state.ts'
+import type { WireVolume } from '../../wire/volumes.ts'
 
 /**
  * Maps each volume name to its directory. Mounted names come first, and are included even if the

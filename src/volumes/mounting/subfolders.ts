@@ -1,18 +1,18 @@
 /** Creates the subfolders of a container's mounts. The caller holds the lock of their gate. */
 
 import { chmodSync, type Stats } from 'node:fs'
-import type { FnSpec } from '../exec/driver.ts'
-import type { FileMode, Ids } from '../model/images/file-modes.ts'
-import type { PlacedMount } from '../model/named-volumes/layout.ts'
-import { type FolderAccess, folderAccessOf } from '../model/named-volumes/subfolders.ts'
-import { parentOf } from '../store/bundles/trees/entries.ts'
-import { sourceOf } from './directories.ts'
+import type { FnSpec } from '../../exec/driver.ts'
+import type { FileMode, Ids } from '../../model/images/file-modes.ts'
+import type { PlacedMount } from '../../model/named-volumes/layout.ts'
+import { type FolderAccess, folderAccessOf } from '../../model/named-volumes/subfolders.ts'
+import { parentOf } from '../../store/bundles/trees/entries.ts'
+import { sourceOf } from '../directories.ts'
+import type { VolumeGate } from '../gate.ts'
+import { joinPath } from '../sync/decide.ts'
+import { FileTree, nameOfText, setOwner } from '../sync/tree.ts'
 import { isPlaceholder, markAsPlaceholder } from './filling.ts'
-import type { VolumeGate } from './gate.ts'
 import { findImageUser } from './image-seed.ts'
 import type { MountDeps } from './mount-deps.ts'
-import { joinPath } from './sync/decide.ts'
-import { FileTree, nameOfText, setOwner } from './sync/tree.ts'
 
 export interface FolderJob {
   /** The directory of the named volume. */

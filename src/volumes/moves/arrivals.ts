@@ -1,14 +1,14 @@
 /** The target node's part in a move: building the directory while the old home still serves. */
-import { FndError } from '../base/errors.ts'
-import { Serial } from '../base/serial.ts'
-import * as is from '../base/shape.ts'
-import { resolvesWithin } from '../base/time/wait.ts'
-import { operationalError } from '../cluster/files/kind.ts'
-import { inHead } from '../cluster/link/formats.ts'
-import { PeerMethod } from '../cluster/link/peer-method.ts'
-import type { Volume } from '../model/volume.ts'
-import type { VolumeDeps } from './deps.ts'
-import type { VolumeView } from './view.ts'
+import { FndError } from '../../base/errors.ts'
+import { Serial } from '../../base/serial.ts'
+import * as is from '../../base/shape.ts'
+import { resolvesWithin } from '../../base/time/wait.ts'
+import { operationalError } from '../../cluster/files/kind.ts'
+import { inHead } from '../../cluster/link/formats.ts'
+import { PeerMethod } from '../../cluster/link/peer-method.ts'
+import type { Volume } from '../../model/volume.ts'
+import type { VolumeDeps } from '../deps.ts'
+import type { VolumeView } from '../view.ts'
 
 const waitMs = 1000
 

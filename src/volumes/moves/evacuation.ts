@@ -1,13 +1,13 @@
 /** Keeps a node in the cluster until its volumes have left it. */
 
-import { FndError } from '../base/errors.ts'
-import { sleep } from '../base/time/wait.ts'
-import type { VolumesPort } from '../cluster/members/ports.ts'
-import type { ClusterParts } from '../cluster/parts.ts'
-import type { Volume } from '../model/volume.ts'
-import type { VolumeGroups } from './deps.ts'
-import { lastSnapshotText } from './texts.ts'
-import type { VolumeView } from './view.ts'
+import { FndError } from '../../base/errors.ts'
+import { sleep } from '../../base/time/wait.ts'
+import type { VolumesPort } from '../../cluster/members/ports.ts'
+import type { ClusterParts } from '../../cluster/parts.ts'
+import type { Volume } from '../../model/volume.ts'
+import type { VolumeGroups } from '../deps.ts'
+import { lastSnapshotText } from '../messages/texts.ts'
+import type { VolumeView } from '../view.ts'
 
 const pollMs = 100
 /** Long enough for the leader to begin a move, and to try another target after a failure. */

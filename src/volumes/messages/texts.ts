@@ -1,6 +1,6 @@
 /** How messages describe a volume. Pure. */
-import type { Volume, VolumeSnapshot } from '../model/volume.ts'
-import type { WireVolumeSnapshot } from '../wire/volumes.ts'
+import type { Volume, VolumeSnapshot } from '../../model/volume.ts'
+import type { WireVolumeSnapshot } from '../../wire/volumes.ts'
 
 export function ageText(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1000))

@@ -17,10 +17,10 @@ import {
   renameSync,
 } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
-import { fsyncDirSync } from '../base/files/fsync.ts'
-import { stepsTo } from '../exec/service/volume-mounts.ts'
-import { isWithin } from '../model/volume-settings.ts'
-import { sourceOf } from './directories.ts'
+import { fsyncDirSync } from '../../base/files/fsync.ts'
+import { stepsTo } from '../../exec/service/volume-mounts.ts'
+import { isWithin } from '../../model/volume-settings.ts'
+import { sourceOf } from '../directories.ts'
 
 /** The stored paths inside `path`, relative to it. A parent comes before its children. */
 export function innerPathsOf(dir: string, path: string): string[] {

@@ -1,10 +1,10 @@
 /** Explains what a change of a volume's paths does to files. Pure. */
 
 import { dirname } from 'node:path'
-import { shellWord } from '../base/shell-word.ts'
-import { type Notice, type NoticeCode, notice } from '../model/notices.ts'
-import { isWithin, volumeFlagsWith } from '../model/volume-settings.ts'
-import type { OutsideFiles } from './outside/outside-files.ts'
+import { shellWord } from '../../base/shell-word.ts'
+import { type Notice, type NoticeCode, notice } from '../../model/notices.ts'
+import { isWithin, volumeFlagsWith } from '../../model/volume-settings.ts'
+import type { OutsideFiles } from '../outside/outside-files.ts'
 
 const fileEnding = /[^/]\.(?:db3?|sqlite3?|s3db|duckdb|rdb|json|ya?ml|toml|ini|txt|csv|log)$/i
 
