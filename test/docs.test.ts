@@ -3,7 +3,7 @@ import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { dirname, join, normalize, relative } from 'node:path'
 import { isolationOf } from '../src/exec/process/isolation.ts'
-import { settingVersions } from '../src/model/settings.ts'
+import { settingVersions } from '../src/model/settings/settings.ts'
 
 const root = join(import.meta.dir, '..')
 const textOf = (path: string) => readFileSync(join(root, path), 'utf8')

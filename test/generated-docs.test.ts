@@ -6,7 +6,7 @@ import { pages, pathOf, regenerate } from '../scripts/docs/pages.ts'
 import { errorSections } from '../src/base/error-table.ts'
 import { variableSections } from '../src/config/variables.ts'
 import { metricSections } from '../src/metrics/table.ts'
-import { warningSections } from '../src/model/warning-table.ts'
+import { warningSections } from '../src/model/warnings/warning-table.ts'
 
 const namesIn = (sections: Record<string, object>) => Object.values(sections).flatMap(Object.keys)
 

@@ -61,7 +61,7 @@ const entryFiles = [
 
 /** What the console, which runs in a browser, may import from the rest of src. */
 const consoleHelpers = [
-  'src/model/log-origin.ts',
+  'src/model/logs/log-origin.ts',
   'src/model/services/group-states.ts',
   'src/model/services/names.ts',
   'src/base/format.ts',

@@ -22,7 +22,7 @@ export const pages: readonly Page[] = [
   { name: 'function-settings.md', source: 'src/model', render: renderSettings },
   { name: 'compose-keys.md', source: 'src/cli/compose/keys.ts', render: renderComposeKeys },
   { name: 'configuration.md', source: 'src/config/variables.ts', render: renderVariables },
-  { name: 'warnings.md', source: 'src/model/warning-table.ts', render: renderWarnings },
+  { name: 'warnings.md', source: 'src/model/warnings/warning-table.ts', render: renderWarnings },
   { name: 'errors.md', source: 'src/base/error-table.ts', render: renderErrors },
   { name: 'metrics.md', source: 'src/metrics/table.ts', render: renderMetrics },
   { name: 'http-api.md', source: 'src/wire', render: renderRoutes },

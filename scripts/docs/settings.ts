@@ -1,7 +1,7 @@
-import { functionSettings, isApiField } from '../../src/model/function-settings.ts'
-import { annotationKeyOf, fieldNameOf, type Setting } from '../../src/model/setting.ts'
-import { describeDefault } from '../../src/model/setting-texts.ts'
-import { appRules, triggerRules } from '../../src/model/settings.ts'
+import { functionSettings, isApiField } from '../../src/model/settings/function-settings.ts'
+import { annotationKeyOf, fieldNameOf, type Setting } from '../../src/model/settings/setting.ts'
+import { describeDefault } from '../../src/model/settings/setting-texts.ts'
+import { appRules, triggerRules } from '../../src/model/settings/settings.ts'
 import { type Cells, code, codes, type Regions, sentences, table, tables } from './markdown.ts'
 
 export function renderSettings(): Regions {

@@ -1,4 +1,4 @@
-import { type WarningRow, warningSections } from '../../src/model/warning-table.ts'
+import { type WarningRow, warningSections } from '../../src/model/warnings/warning-table.ts'
 import { code, type Regions, tables } from './markdown.ts'
 
 export function renderWarnings(): Regions {

@@ -1,5 +1,5 @@
 /** The routes for liveness, readiness and the version. */
-import type { ReadyCheck } from '../model/health.ts'
+import type { ReadyCheck } from '../model/warnings/health.ts'
 import type { RouteHandlers } from './handlers.ts'
 import { bareJsonResponse, noStore } from './objects/json.ts'
 

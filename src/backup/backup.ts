@@ -21,7 +21,7 @@ import type { ReplicatedBundles } from '../cluster/files/bundles.ts'
 import type { ReadBarrier } from '../cluster/read-consistency.ts'
 import type { NodeKeys } from '../keys/keys.ts'
 import { tokenFile } from '../keys/token-file.ts'
-import type { StoredSnapshot } from '../model/volume.ts'
+import type { StoredSnapshot } from '../model/volumes/volume.ts'
 import type { Store } from '../store/replica.ts'
 import { secretsKeyFile } from '../store/secrets.ts'
 import {

@@ -6,7 +6,7 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { replicaGroupSetting } from '../model/services/replica-groups.ts'
-import type { Volume } from '../model/volume.ts'
+import type { Volume } from '../model/volumes/volume.ts'
 import { putVolume } from '../store/state/kinds/volumes.ts'
 import { type Rows, type Tx, text } from '../store/state/rows.ts'
 import { volumesWithRescuedFiles } from '../volumes/outside/rescued-sets.ts'

@@ -11,7 +11,6 @@ import {
 import { basename, join, posix } from 'node:path'
 import ignore from 'ignore'
 import { CliError } from '../base/cli-error.ts'
-import { isMountTarget } from '../model/container-setting-types.ts'
 import {
   bundlePathOf,
   type FileMount,
@@ -19,6 +18,7 @@ import {
   fileMountsMax,
 } from '../model/images/mounted-files.ts'
 import { isOuterLink } from '../model/manifests/manifest.ts'
+import { isMountTarget } from '../model/settings/container-setting-types.ts'
 import type { BundleContent, BundleFile, BundleLink } from './bundle.ts'
 import { checkLink, type ProjectMount } from './mounted-links.ts'
 import { isFileManagerData, slashed } from './platform.ts'

@@ -6,7 +6,7 @@ import { realpathSync } from 'node:fs'
 import { dirname, join, posix, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
-import { isWithin as isWithinTarget } from '../model/volume-settings.ts'
+import { isWithin as isWithinTarget } from '../model/volumes/volume-settings.ts'
 import { isWithin, relativePath } from './platform.ts'
 
 /** A mount of one of the project's services. */

@@ -15,7 +15,7 @@ import {
   noticesHeader,
   noticesPreference,
   waitedHeader,
-} from '../model/notices.ts'
+} from '../model/warnings/notices.ts'
 import {
   type InputArguments,
   type ItemOf,

@@ -3,7 +3,7 @@ import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { type ErrorCode, withTrueBounds } from '../base/errors.ts'
 import { tryParseJson } from '../base/parse/json-text.ts'
 import { fieldsOf } from '../base/shape.ts'
-import { allowFromSetting, isolatedSetting } from '../model/app-network.ts'
+import { allowFromSetting, isolatedSetting } from '../model/network/app-network.ts'
 
 /** What the client knows about the token that it has sent. */
 export interface SentToken {

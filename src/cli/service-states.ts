@@ -2,8 +2,8 @@
 
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
-import { isOneOffType } from '../model/process-types.ts'
 import { isCovered } from '../model/services/group-states.ts'
+import { isOneOffType } from '../model/services/process-types.ts'
 import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
 import type { FndClient } from './client.ts'

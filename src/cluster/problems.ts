@@ -2,7 +2,7 @@
 import { FndError } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
 import type { Problems } from '../health/problems.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import type { NodeId } from '../raft/core/types.ts'
 import { inBody, inHead } from './link/formats.ts'
 import { PeerMethod } from './link/peer-method.ts'

@@ -1,6 +1,6 @@
 /** Settings for compatibility with Fn 0.3 and IronFunctions, and their environment variables. */
 
-import type { Dialect } from '../model/settings.ts'
+import type { Dialect } from '../model/settings/settings.ts'
 import { type Env, Reader } from './reader.ts'
 
 export interface LegacyConfig {

@@ -1,6 +1,6 @@
 /** The paths of the host that the operator shares with every instance. */
 import { isAbsolute, resolve } from 'node:path'
-import { isWithin } from '../model/volume-settings.ts'
+import { isWithin } from '../model/volumes/volume-settings.ts'
 import type { Reader } from './reader.ts'
 
 const ofSandbox = 'which each instance has of its own'

@@ -1,7 +1,7 @@
 import type { Address } from '../base/parse/address.ts'
 import type { ExchangeLimits, Exchanger } from '../http/client/exchange.ts'
 import type { FileMount } from '../model/images/mounted-files.ts'
-import type { RouteSettings, ServiceSettings } from '../model/settings.ts'
+import type { RouteSettings, ServiceSettings } from '../model/settings/settings.ts'
 import type { Tickets } from '../runtime/tickets.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
 import type { VolumeMount, VolumeSpec } from './files/volume.ts'

@@ -10,7 +10,7 @@ import {
 } from '../exec/calls/active-call.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { contractLines, type TriggerRequest } from '../http/trigger-request.ts'
-import { stickySetting } from '../model/settings.ts'
+import { stickySetting } from '../model/settings/settings.ts'
 import type { VersionRoutes } from '../store/state/routing/version-routes.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Invoker } from './call-handler.ts'

@@ -1,6 +1,11 @@
 import { FndError } from '../base/errors.ts'
 import type { HeaderReader, HttpRequest } from '../http/server/request.ts'
-import { isInvokeKeyValid, isPrivate, jwtKeySetting, requiresInvokeKey } from '../model/settings.ts'
+import {
+  isInvokeKeyValid,
+  isPrivate,
+  jwtKeySetting,
+  requiresInvokeKey,
+} from '../model/settings/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { jwtError } from './jwt.ts'
 import { basicPasswordOf, type TokenFinder } from './request-headers.ts'

@@ -2,7 +2,7 @@
 import { FndError } from '../base/errors.ts'
 import { wantsPage } from '../http/error-page.ts'
 import type { HeaderReader, HttpRequest } from '../http/server/request.ts'
-import { isPrivate, jwtKeySetting } from '../model/settings.ts'
+import { isPrivate, jwtKeySetting } from '../model/settings/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { type CallTokens, checkInvokeKey } from './invoke-key.ts'
 import type { HeaderPairs } from './response-headers.ts'

@@ -1,5 +1,5 @@
 /** The results of `fnd doctor`. */
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 
 export interface Check {
   readonly name: string

@@ -9,7 +9,7 @@ import { fsyncDirSync } from '../base/files/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import { readBootId } from '../linux/boot-id.ts'
 import { isSystemError } from '../linux/errors.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import { type Crash, crashOf, outOfMemory } from './crash-cause.ts'
 
 /** packaging/fnd.service appends to it. */

@@ -4,7 +4,7 @@ import type { Logger } from '../base/log.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Series } from '../metrics/series.ts'
 import type { MetricName } from '../metrics/table.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 
 const kinds = ['bundle', 'body', 'pack', 'key', 'state', 'queue', 'redis'] as const
 export type DamageKind = (typeof kinds)[number]

@@ -2,7 +2,7 @@
 import { statfsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
 import type { Clock } from '../base/time/clock.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 
 export interface DiskUsage {
   readonly freeBytes: number

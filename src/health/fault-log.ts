@@ -5,7 +5,7 @@ import type { Logger } from '../base/log.ts'
 import { backoffMs } from '../base/time/backoff.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Series } from '../metrics/series.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 
 interface RecentFault {
   readonly unit: Unit

@@ -2,7 +2,7 @@
 
 import { readFileSync, realpathSync } from 'node:fs'
 import { type Mount, mountHolding, parseMountInfo } from '../base/parse/mount-info.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import type { Check } from './checks.ts'
 
 const networkTypes = [

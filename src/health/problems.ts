@@ -5,7 +5,7 @@
  * and `list` asks all sources, so a warning ends as soon as its source stops returning it. An
  * expensive source runs only in `refresh`, and `list` uses its last result.
  */
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 
 /** Returns the current problems. It must be fast. Messages leave out the node's name. */
 export type ProblemSource = () => readonly Warning[]

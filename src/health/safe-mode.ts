@@ -8,7 +8,7 @@ import { FndError } from '../base/errors.ts'
 import { contain, notifyAll } from '../base/faults.ts'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
-import type { ReadyCheck, Warning } from '../model/health.ts'
+import type { ReadyCheck, Warning } from '../model/warnings/health.ts'
 
 /** A run that ends sooner than this without a shutdown counts as a crash at the start. */
 const stableMs = 10_000

@@ -5,7 +5,7 @@
  * may go into debt, so what several nodes accept before they hear of each other is repaid. A bucket
  * is stored as the time at which it is full again, and a full one needs no entry.
  */
-import type { Rate } from '../model/setting-types.ts'
+import type { Rate } from '../model/settings/setting-types.ts'
 
 /** Calls that a node has accepted: the function's id, the caller's key, and their number. */
 export type RateCount = readonly [fnId: string, caller: number, calls: number]

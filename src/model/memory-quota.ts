@@ -1,6 +1,6 @@
 /** The memory quota of an app, and how much of it the app's functions need. Pure. */
 import type { App } from './objects.ts'
-import { mebibytes } from './setting-types.ts'
+import { mebibytes } from './settings/setting-types.ts'
 
 export const memoryQuotaSetting = 'fnd.io/memory-quota'
 export const memoryQuotaType = mebibytes(1, 2 ** 24)

@@ -6,7 +6,7 @@ import * as is from '../base/shape.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
-import { hostAliases } from '../model/container-setting-types.ts'
+import { hostAliases } from '../model/settings/container-setting-types.ts'
 import type { AppNetworks } from './app-networks.ts'
 
 export type AnnounceNames = (appId: string, names: readonly string[]) => Promise<unknown>

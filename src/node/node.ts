@@ -10,7 +10,7 @@
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import { extraStopMsOf } from '../exec/instances/stops.ts'
-import type { ReadyCheck } from '../model/health.ts'
+import type { ReadyCheck } from '../model/warnings/health.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import type { Store } from '../store/replica.ts'
 import type { StopOptions } from './lifecycle.ts'

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { FndError } from '../base/errors.ts'
 import { type OffsiteReport, packedPointsSince } from '../model/offsite.ts'
-import { appOfVolume } from '../model/volume.ts'
+import { appOfVolume } from '../model/volumes/volume.ts'
 import { type BackupFile, type BackupPart, gapsOf } from '../store/snapshot/backup.ts'
 import { filesOfSnapshot, statePath } from '../store/snapshot/sections.ts'
 import type { Base, SavedPoint } from './bucket/writer.ts'

@@ -1,7 +1,7 @@
 /** What `fnd status` says about off-site backups. */
 import { countOf } from '../base/format.ts'
-import type { Warning } from '../model/health.ts'
 import { type Offsite, type OffsiteSettings, replacementOf } from '../model/offsite.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import { ownerName } from './bucket/names.ts'
 
 interface Facts {

@@ -1,7 +1,7 @@
 /** Admits, counts and reports the clients that connect to this node's private ports. */
 import type { Clock } from '../base/time/clock.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import type { PrivatePort } from './listeners.ts'
 import type { Target } from './peer-streams.ts'
 import type { Relay } from './relay.ts'

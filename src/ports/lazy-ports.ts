@@ -4,8 +4,13 @@ import { contain } from '../base/faults.ts'
 import type { ListeningServices } from '../exec/docker/service/listening.ts'
 import type { FnSpec, StartSpec, TcpPorts } from '../exec/driver.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
-import { admits, hasPrivatePorts, referencesIn, resolveReferences } from '../model/private-ports.ts'
-import { publishedPortsOf } from '../model/published-ports.ts'
+import {
+  admits,
+  hasPrivatePorts,
+  referencesIn,
+  resolveReferences,
+} from '../model/network/private-ports.ts'
+import { publishedPortsOf } from '../model/network/published-ports.ts'
 import { canBePrimary } from '../model/services/group-names.ts'
 import { maySetUp } from '../model/services/order.ts'
 import { sharedPortMarker } from '../model/services/visitors.ts'

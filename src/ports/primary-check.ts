@@ -7,7 +7,7 @@ import type { Address } from '../base/parse/address.ts'
 import * as is from '../base/shape.ts'
 import { inBody } from '../cluster/link/formats.ts'
 import { gatherTimeoutMs, type PeerEndpoint, PeerMethod } from '../cluster/link/peer-method.ts'
-import type { PrimaryCheck } from '../model/setting-sections/replicas.ts'
+import type { PrimaryCheck } from '../model/settings/sections/replicas.ts'
 import type { LocalServers } from './local-servers.ts'
 import { type CheckResult, checkResults } from './primary-choice.ts'
 

@@ -27,24 +27,24 @@ import type { StartProgress } from '../exec/readiness/progress.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { Balancer } from '../lb/balancer.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import { functionSettings } from '../model/function-settings.ts'
-import type { Warning } from '../model/health.ts'
-import type { Annotations } from '../model/objects.ts'
 import {
   admits,
   type ClientApp,
   opensAnyPortOnRoute,
   privateAddressOf,
   tcpPortsOfRoute,
-} from '../model/private-ports.ts'
-import { publishSetting } from '../model/published-ports.ts'
+} from '../model/network/private-ports.ts'
+import { publishSetting } from '../model/network/published-ports.ts'
+import { tunnelPortsOf } from '../model/network/tunnel-ports.ts'
+import type { Annotations } from '../model/objects.ts'
 import { isFinished } from '../model/services/finished.ts'
 import { canBePrimary, type NamedGroup, namedGroupsOf } from '../model/services/group-names.ts'
 import { primaryCheckOf, replicaGroupOf } from '../model/services/replica-groups.ts'
 import { isStopped } from '../model/services/stopped.ts'
-import { defaultsOf, readSettings } from '../model/setting.ts'
-import { fnSettings, stopTimeoutMsOf } from '../model/settings.ts'
-import { tunnelPortsOf } from '../model/tunnel-ports.ts'
+import { functionSettings } from '../model/settings/function-settings.ts'
+import { defaultsOf, readSettings } from '../model/settings/setting.ts'
+import { fnSettings, stopTimeoutMsOf } from '../model/settings/settings.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import { Activity } from './activity.ts'

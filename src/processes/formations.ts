@@ -1,6 +1,6 @@
 import { workersRouteOf } from '../model/deploys/rollout.ts'
 import { imageServiceOf } from '../model/images/service.ts'
-import { processCountsOf } from '../model/process-types.ts'
+import { processCountsOf } from '../model/services/process-types.ts'
 import type { Store } from '../store/replica.ts'
 import type { Formation } from './types.ts'
 

@@ -1,5 +1,5 @@
 /** Cancels, redrives or drops all calls that match a filter, a page at a time. */
-import type { ShownState } from '../model/call-states.ts'
+import type { ShownState } from '../model/queue/call-states.ts'
 import { callsMax } from '../store/queue/entry.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
 import { type CallFilter, indexFor, needsNodes, rowTestOf } from './call-filter.ts'

@@ -1,5 +1,5 @@
 /** Selects queued calls by function, state and key. */
-import type { ShownState } from '../model/call-states.ts'
+import type { ShownState } from '../model/queue/call-states.ts'
 import type { CallRow } from '../store/queue/rows.ts'
 import { digest } from './intake.ts'
 

@@ -1,7 +1,7 @@
 /** The functions that calls belong to, including deleted ones: their names, limits and backlogs. */
-import { deliveryPolicy, orphanPolicy, type Policy, policyOf } from '../model/retry-policy.ts'
+import { deliveryPolicy, orphanPolicy, type Policy, policyOf } from '../model/queue/retry-policy.ts'
 import { isStopped } from '../model/services/stopped.ts'
-import { isOfferedAsTask } from '../model/settings.ts'
+import { isOfferedAsTask } from '../model/settings/settings.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
 import type { Reads, Routes } from '../store/state/state.ts'
 import type { LaneLimits } from './dispatch.ts'

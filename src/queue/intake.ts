@@ -4,7 +4,7 @@ import { type ErrorCode, FndError } from '../base/errors.ts'
 import { systemClock } from '../base/time/clock.ts'
 import type { QueueMetrics } from '../metrics/queue-metrics.ts'
 import type { Fn } from '../model/objects.ts'
-import { policyOf } from '../model/retry-policy.ts'
+import { policyOf } from '../model/queue/retry-policy.ts'
 import type {
   Content,
   EnqueuedCall,

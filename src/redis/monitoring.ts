@@ -3,8 +3,8 @@
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Sample } from '../metrics/series.ts'
 import type { MetricName } from '../metrics/table.ts'
-import type { Warning } from '../model/health.ts'
 import type { App } from '../model/objects.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import type { RedisServer } from './server/server.ts'
 
 const fullShare = 0.9

@@ -25,7 +25,7 @@ import {
 } from '../model/services/order.ts'
 import { areInOneGroup } from '../model/services/replica-groups.ts'
 import { hasReached, type Milestone } from '../model/services/waiting-start.ts'
-import { stopTimeoutMsOf } from '../model/settings.ts'
+import { stopTimeoutMsOf } from '../model/settings/settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { WireStart } from '../wire/services.ts'
 import { isKeptWarm } from './kept.ts'

@@ -11,7 +11,7 @@ import {
   stopsFirst,
   withoutRollout,
 } from '../model/deploys/rollout.ts'
-import { hasVolume } from '../model/volume-settings.ts'
+import { hasVolume } from '../model/volumes/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { instancesWanted, type NodeReport, nodeStateOf } from './decide.ts'
 import type { WorkerReport } from './workers.ts'

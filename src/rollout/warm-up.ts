@@ -1,5 +1,5 @@
 /** After its start, a node is not ready for the next step of a rolling restart until it is warm. */
-import type { ReadyCheck, Warning } from '../model/health.ts'
+import type { ReadyCheck, Warning } from '../model/warnings/health.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { KeptInstances } from './kept.ts'
 import { warmingText, warmingWarning } from './warnings.ts'

@@ -1,7 +1,7 @@
 /** What `fnd status` says of rollouts and of instances that a node is still starting. */
 
 import { shellWord } from '../base/shell-word.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
 function pathOf({ app, fn }: FnRoute): string {

@@ -4,7 +4,7 @@
  */
 
 import type { RolloutFailure } from '../model/deploys/rollout.ts'
-import { processTypeOf } from '../model/process-name.ts'
+import { processTypeOf } from '../model/services/process-name.ts'
 
 /** A worker has started once it has run for this long. */
 export const workerTrialMs = 5000

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { ignoreCodes } from '../base/errors.ts'
 import type { Check } from '../health/checks.ts'
 import { FS_COMPR_FL, FS_NOCOW_FL } from '../linux/constants.ts'
-import type { Volume } from '../model/volume.ts'
+import type { Volume } from '../model/volumes/volume.ts'
 import { findLimitedQuotaGroups, isOnBtrfs } from '../store/disk/btrfs.ts'
 import { attributesForVolumes, attributesOf } from '../store/disk/btrfs-attributes.ts'
 

@@ -10,7 +10,7 @@ import type { ExecParts } from '../exec/parts.ts'
 import { type Privileges, readPrivileges } from '../exec/process/namespaces/requirements.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
-import { describeAllGaps, type FirewallGaps } from '../model/firewall-gaps.ts'
+import { describeAllGaps, type FirewallGaps } from '../model/network/firewall-gaps.ts'
 import type { DirectPathReport } from '../network/direct/direct-paths.ts'
 import type { LoopbackGap } from '../network/loopback-guard.ts'
 

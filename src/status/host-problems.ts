@@ -12,7 +12,7 @@ import { DiskWatch } from '../exec/service/disk-use.ts'
 import { type Check, checksOf } from '../health/checks.ts'
 import { type DiskSpace, diskProblems } from '../health/disk.ts'
 import { fileSystemCheck, mountProblems } from '../health/file-system.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import { btrfsChecks } from './btrfs-checks.ts'
 import { dockerCheck } from './ready-checks.ts'
 

@@ -2,7 +2,7 @@
 
 import type { ExecParts } from '../exec/parts.ts'
 import { type DiskSpace, freeBytesFor } from '../health/disk.ts'
-import type { ReadyCheck } from '../model/health.ts'
+import type { ReadyCheck } from '../model/warnings/health.ts'
 import type { Store } from '../store/replica.ts'
 
 /** Fails on a node that an operator has drained or is removing. */

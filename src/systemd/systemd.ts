@@ -5,7 +5,7 @@ import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import { readyStatusText, type ServiceConfig } from '../config/service.ts'
 import { handOffTimeoutMs } from '../lb/drain.ts'
-import type { ReadyCheck } from '../model/health.ts'
+import type { ReadyCheck } from '../model/warnings/health.ts'
 import { type Notify, openNotify } from './notify.ts'
 import { SocketStore } from './socket-store.ts'
 

@@ -1,7 +1,7 @@
 /** The warnings about certificates. Pure. */
 
 import { shellWord } from '../base/shell-word.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 
 const dayMs = 86_400_000
 /** Clocks differ a little, and a new certificate is no reason for a warning. */

@@ -1,5 +1,5 @@
 /** Presents the states of services as warnings of `fnd status`. Pure. */
-import type { Warning } from '../model/health.ts'
+
 import {
   type GroupState,
   groupStatesOf,
@@ -7,6 +7,7 @@ import {
   primariesText,
 } from '../model/services/group-states.ts'
 import { isTrouble, notPassedText, serviceName, serviceText } from '../model/services/state.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import type { WireService } from '../wire/services.ts'
 
 export function serviceWarnings(services: readonly WireService[]): Warning[] {

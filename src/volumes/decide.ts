@@ -1,6 +1,6 @@
 /** What the home and the leader do next for a volume. Pure. */
 import { isLostFor } from '../cluster/lost-nodes.ts'
-import type { Volume } from '../model/volume.ts'
+import type { Volume } from '../model/volumes/volume.ts'
 
 export const leaseMs = 10_000
 /** Allows for clocks that run at different rates, and for the time that a kill takes. */

@@ -2,8 +2,8 @@
 
 import type { Logger } from '../base/log.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
-import type { SnapshotTimes } from '../model/setting-sections/volume.ts'
-import type { StoredSnapshot, Volume } from '../model/volume.ts'
+import type { SnapshotTimes } from '../model/settings/sections/volume.ts'
+import type { StoredSnapshot, Volume } from '../model/volumes/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Captured, CaptureRequest } from './disk/capture.ts'
 import type { VolumeGate } from './gate.ts'

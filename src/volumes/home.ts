@@ -26,7 +26,7 @@ import {
   type SnapshotReason,
   type Volume,
   type VolumeSnapshot,
-} from '../model/volume.ts'
+} from '../model/volumes/volume.ts'
 import { isFenced, mayWrite, nextLease } from './decide.ts'
 import type { VolumeDeps } from './deps.ts'
 import { closeReasons, VolumeGate } from './gate.ts'

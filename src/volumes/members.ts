@@ -1,6 +1,6 @@
 /** The functions that mount each volume. */
 
-import { hasVolume, volumeNameOf } from '../model/volume-settings.ts'
+import { hasVolume, volumeNameOf } from '../model/volumes/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
 export class VolumeMembers {

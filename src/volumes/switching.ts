@@ -1,7 +1,7 @@
 /** Closes and opens a gate as the versions of its users change. The caller has the volume lock. */
 
 import { assert, FndError } from '../base/errors.ts'
-import { routine, type SnapshotReason } from '../model/volume.ts'
+import { routine, type SnapshotReason } from '../model/volumes/volume.ts'
 import type { VolumeUsers } from './deps.ts'
 import { closeReasons, type VolumeGate } from './gate.ts'
 

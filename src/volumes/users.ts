@@ -10,14 +10,14 @@ import type { VolumeSpec } from '../exec/files/volume.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { stopGroupsOf } from '../model/services/order.ts'
 import { isStopped } from '../model/services/stopped.ts'
-import { type SnapshotTimes, volumeMbMax } from '../model/setting-sections/volume.ts'
-import { stopTimeoutMsOf } from '../model/settings.ts'
+import { type SnapshotTimes, volumeMbMax } from '../model/settings/sections/volume.ts'
+import { stopTimeoutMsOf } from '../model/settings/settings.ts'
 import {
   hasVolume,
   sharedSettingsOf,
   snapshotTimesOf,
   volumeNameOf,
-} from '../model/volume-settings.ts'
+} from '../model/volumes/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { VolumeUsers } from './deps.ts'
 import { findMounterOf } from './foreign-mounts.ts'

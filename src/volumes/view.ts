@@ -13,7 +13,7 @@ import {
   type StoredSnapshot,
   type Volume,
   type VolumeChange,
-} from '../model/volume.ts'
+} from '../model/volumes/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Contact } from './decide.ts'
 

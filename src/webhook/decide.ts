@@ -1,7 +1,7 @@
 /** Decides which warnings the webhook is told about, and when. */
 import { backoffMs } from '../base/time/backoff.ts'
-import type { Warning } from '../model/health.ts'
-import type { Alert, News } from '../model/webhook.ts'
+import type { Warning } from '../model/warnings/health.ts'
+import type { Alert, News } from '../model/warnings/webhook.ts'
 
 /** What the sending node remembers of a warning between two checks. */
 export interface Track {

@@ -1,5 +1,5 @@
 /** The JSON that the webhook gets. Slack and Mattermost show `text`, and Discord `content`. */
-import type { Alert, News } from '../model/webhook.ts'
+import type { Alert, News } from '../model/warnings/webhook.ts'
 import type { WireAlert } from '../wire/webhook.ts'
 import { discordContentOf, slackTextOf } from './markup.ts'
 

@@ -15,14 +15,14 @@ import { backoffMs } from '../base/time/backoff.ts'
 import type { Clock } from '../base/time/clock.ts'
 import { inBody, nothing } from '../cluster/link/formats.ts'
 import { type GatherResult, type PeerEndpoint, PeerMethod } from '../cluster/link/peer-method.ts'
-import type { Warning } from '../model/health.ts'
+import type { Warning } from '../model/warnings/health.ts'
 import {
   isDelivery,
   type News,
   type Webhook,
   webhookUrlOwner,
   withDelivery,
-} from '../model/webhook.ts'
+} from '../model/warnings/webhook.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import type { State } from '../store/state/state.ts'
 import type { WireWebhook } from '../wire/webhook.ts'

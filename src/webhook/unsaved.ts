@@ -8,7 +8,7 @@ import { ignoreOperational } from '../base/errors.ts'
 import { readTextIfExists, writePrivateFile } from '../base/files/fsync.ts'
 import type { Logger } from '../base/log.ts'
 import * as is from '../base/shape.ts'
-import { type Delivery, isDelivery } from '../model/webhook.ts'
+import { type Delivery, isDelivery } from '../model/warnings/webhook.ts'
 import type { State } from '../store/state/state.ts'
 
 const deliveriesMax = 100

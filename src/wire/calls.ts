@@ -1,6 +1,6 @@
 /** Queued calls. */
 import { t } from 'elysia'
-import { finishedStates, type ShownState, unfinishedStates } from '../model/call-states.ts'
+import { finishedStates, type ShownState, unfinishedStates } from '../model/queue/call-states.ts'
 import { bodySchema, fnResponseSchema } from './exec.ts'
 import { fnParams, idParameter, listOf, oneOf, optional } from './fields.ts'
 import { bytes, group, type Json, json, noBody } from './route.ts'

@@ -2,7 +2,7 @@
 
 import { t } from 'elysia'
 import { syncEventKinds } from '../model/named-volumes/sync-report.ts'
-import { snapshotReasons } from '../model/volume.ts'
+import { snapshotReasons } from '../model/volumes/volume.ts'
 import { idParameter, integer, listOf, oneOf, optional, wireObject } from './fields.ts'
 import { bytes, group, type Json, json, noBody } from './route.ts'
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { routerOf } from '../../src/api/handlers.ts'
 import { healthApi } from '../../src/api/health.ts'
-import type { ReadyCheck } from '../../src/model/health.ts'
+import type { ReadyCheck } from '../../src/model/warnings/health.ts'
 
 function ask(path: string, checks: readonly ReadyCheck[] = []): Promise<Response> {
   const api = routerOf(healthApi({ version: '1.2.3', commit: 'abc', readyChecks: () => checks }))

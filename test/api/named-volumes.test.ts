@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { dirsByNameOf } from '../../src/model/named-volumes/layout.ts'
 import { isStopped } from '../../src/model/services/stopped.ts'
-import { volumeSettings } from '../../src/model/volume-settings.ts'
+import { volumeSettings } from '../../src/model/volumes/volume-settings.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
 import { openApi } from './harness.ts'
 

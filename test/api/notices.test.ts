@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: config refers to ports in this form
 import { afterAll, expect, test } from 'bun:test'
-import { noticeCodes } from '../../src/model/notices.ts'
+import { noticeCodes } from '../../src/model/warnings/notices.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
 import { openServer } from './access/server.ts'
 

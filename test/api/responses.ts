@@ -2,7 +2,7 @@
 
 import { type TSchema, t } from 'elysia'
 import { type TypeCheck, TypeCompiler } from 'elysia/type-system'
-import { noticeCodes } from '../../src/model/notices.ts'
+import { noticeCodes } from '../../src/model/warnings/notices.ts'
 import { lbMessageSchema, v1ErrorSchema } from '../../src/wire/compat.ts'
 import { errorSchema, oneOf, recentMark } from '../../src/wire/fields.ts'
 import { type RouteDefinition, statusesOf } from '../../src/wire/route.ts'

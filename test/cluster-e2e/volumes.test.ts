@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { mkdirSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Warning } from '../../src/model/health.ts'
+import type { Warning } from '../../src/model/warnings/health.ts'
 import { Workspace } from '../deploy/workspace.ts'
 import { binary, Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'

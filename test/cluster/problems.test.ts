@@ -4,7 +4,7 @@ import type { Peers } from '../../src/cluster/link/types.ts'
 import type { ClusterStatus } from '../../src/cluster/members/control.ts'
 import { problemHandlers, withProblems } from '../../src/cluster/problems.ts'
 import { Problems } from '../../src/health/problems.ts'
-import type { Warning } from '../../src/model/health.ts'
+import type { Warning } from '../../src/model/warnings/health.ts'
 
 /** Any code must pass, because a newer node may send it. */
 const problem = (code: string, message = code): Warning => ({

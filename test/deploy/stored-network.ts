@@ -1,7 +1,7 @@
 import { createReadStream, mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { UnpackedBackup } from '../../src/backup/one-app/unpacked-backup.ts'
-import { appNetworkOf } from '../../src/model/app-network.ts'
+import { appNetworkOf } from '../../src/model/network/app-network.ts'
 import type { Workspace } from './workspace.ts'
 
 /** Whether each app prefers the names of its services. Only a backup shows that. */

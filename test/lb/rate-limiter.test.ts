@@ -3,7 +3,7 @@ import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { networkOf } from '../../src/gateway/forwarded.ts'
 import { type RateCount, RateLimiter, rateReportMs } from '../../src/lb/rate-limiter.ts'
-import type { Rate } from '../../src/model/setting-types.ts'
+import type { Rate } from '../../src/model/settings/setting-types.ts'
 import { seed } from '../seed.ts'
 
 function take(limiter: RateLimiter, rate: Rate, nowMs: number, caller = 0, fnId = 'f'): boolean {

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: config refers to ports in this form
 import { expect, test } from 'bun:test'
 import { once } from 'node:events'
-import { resolveReferences } from '../../src/model/private-ports.ts'
+import { resolveReferences } from '../../src/model/network/private-ports.ts'
 import { stopGroupsOf } from '../../src/model/services/order.ts'
 import { claimAddress } from '../../src/ports/claim.ts'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'

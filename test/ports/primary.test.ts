@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { formatAddress } from '../../src/base/parse/address.ts'
-import { privateAddressOf } from '../../src/model/private-ports.ts'
+import { privateAddressOf } from '../../src/model/network/private-ports.ts'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../deploy/workspace.ts'
 import { Fnd } from '../e2e/fnd.ts'

@@ -1,7 +1,7 @@
 /** Nodes that apply one log, each with its own lag. Raft itself is simulated in test/sim. */
 
 import { assignProcesses } from '../../src/lb/process-assignment.ts'
-import { hasVolume } from '../../src/model/volume-settings.ts'
+import { hasVolume } from '../../src/model/volumes/volume-settings.ts'
 import type { Entry } from '../../src/raft/core/types.ts'
 import type { Gathered } from '../../src/rollout/coordinator.ts'
 import type { StandbyReport } from '../../src/rollout/standbys.ts'

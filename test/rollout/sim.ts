@@ -1,7 +1,7 @@
 /** One seed of the rollout simulation: random changes and faults, and the invariants. */
 import { onFault } from '../../src/base/faults.ts'
 import { withoutRollout } from '../../src/model/deploys/rollout.ts'
-import { volumesSetting } from '../../src/model/volume-settings.ts'
+import { volumesSetting } from '../../src/model/volumes/volume-settings.ts'
 import { replacesInstances } from '../../src/rollout/affected.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
 import type { Command } from '../../src/store/state/commands.ts'

@@ -1,6 +1,6 @@
 /** A sample of the simulation. test/system/long/sim.test.ts runs many more seeds. */
 import { expect, test } from 'bun:test'
-import { settingVersions } from '../../src/model/settings.ts'
+import { settingVersions } from '../../src/model/settings/settings.ts'
 import { versionOfKind } from '../../src/store/state/codec.ts'
 import { allCommands } from '../store/sample.ts'
 import { newestSetting, versionOfText } from './control/oracle.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import type { PackSizes, SnapshotReason, StoredSnapshot } from '../../src/model/volume.ts'
+import type { PackSizes, SnapshotReason, StoredSnapshot } from '../../src/model/volumes/volume.ts'
 import { type History, planThinning } from '../../src/volumes/room/thinning.ts'
 import { snapshotsToDrop } from '../../src/volumes/snapshots/retention.ts'
 

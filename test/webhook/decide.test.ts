@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
-import type { Warning } from '../../src/model/health.ts'
-import { type Webhook, withDelivery } from '../../src/model/webhook.ts'
+import type { Warning } from '../../src/model/warnings/health.ts'
+import { type Webhook, withDelivery } from '../../src/model/warnings/webhook.ts'
 import { decide, type Track } from '../../src/webhook/decide.ts'
 
 /** Runs an hour of checks, and returns what was sent at which second. */

@@ -8,8 +8,12 @@ import type { Logger } from '../../base/log.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
 import type { DeployMark } from '../../model/deploys/record.ts'
 import { storedHashesOf } from '../../model/images/stored-image.ts'
-import { confirmRestartsPreference, type Notice, noticesPreference } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
+import {
+  confirmRestartsPreference,
+  type Notice,
+  noticesPreference,
+} from '../../model/warnings/notices.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { Outcome } from '../../store/state/applied.ts'
 import { type Command, mapSteps, type ObjectCommand, stepsIn } from '../../store/state/commands.ts'

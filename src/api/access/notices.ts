@@ -1,6 +1,6 @@
 /** Adds the notices of a request to its response. */
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
-import { type Notice, noticesHeader, noticesPreference } from '../../model/notices.ts'
+import { type Notice, noticesHeader, noticesPreference } from '../../model/warnings/notices.ts'
 
 /** Proxies limit the size of headers. */
 const headerNoticesMax = 5

@@ -1,11 +1,15 @@
 /** Finds what a change would reach beyond the rights of a token that is not an admin's. */
 
-import { functionSettings } from '../../model/function-settings.ts'
 import { memoryQuotaSetting, quotaMbOf } from '../../model/memory-quota.ts'
-import { allowedPortsSetting, allowsPort, publishedPortsOf } from '../../model/published-ports.ts'
-import { annotationKeyOf } from '../../model/setting.ts'
-import { covers, labelOf } from '../../model/setting-sections/published.ts'
-import { isHttpUrl } from '../../model/setting-types.ts'
+import {
+  allowedPortsSetting,
+  allowsPort,
+  publishedPortsOf,
+} from '../../model/network/published-ports.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { covers, labelOf } from '../../model/settings/sections/published.ts'
+import { annotationKeyOf } from '../../model/settings/setting.ts'
+import { isHttpUrl } from '../../model/settings/setting-types.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { newImagesOf } from '../../store/state/features.ts'
 import type { Reads } from '../../store/state/state.ts'

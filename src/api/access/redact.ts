@@ -1,5 +1,5 @@
 /** Hides from the role `read` what may be secret in any JSON response. Pure. */
-import { hiddenValue, jwtKeySetting } from '../../model/settings.ts'
+import { hiddenValue, jwtKeySetting } from '../../model/settings/settings.ts'
 import { isPlainObject } from '../body.ts'
 
 /** Fields whose keys stay, and whose values are hidden. */

@@ -2,7 +2,7 @@
 
 import type { Backups } from '../../backup/backup.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { noticesHeader } from '../../model/notices.ts'
+import { noticesHeader } from '../../model/warnings/notices.ts'
 import { type AdminDeps, deletedResponse } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { downloadResponse } from './download.ts'

@@ -2,7 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { notice, waitedHeader } from '../../model/notices.ts'
+import { notice, waitedHeader } from '../../model/warnings/notices.ts'
 import { type CommandGate, moveWaitMsMax } from '../../processes/moves/command-gate.ts'
 import { commandsText, type PlannedMove } from '../../processes/moves/decide.ts'
 import type { ReplicaGroups } from '../../rollout/groups/replica-groups.ts'

@@ -2,7 +2,7 @@
 import { FndError } from '../../base/errors.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { webhookUrlOwner } from '../../model/webhook.ts'
+import { webhookUrlOwner } from '../../model/warnings/webhook.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { WebhookService } from '../../webhook/open.ts'

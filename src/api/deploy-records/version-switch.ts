@@ -4,8 +4,12 @@ import { shortImage } from '../../base/format.ts'
 import { layersSetting, sourceHashKey } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
 import { isLikelyDatabase } from '../../model/services/order.ts'
-import { deployedSecretsKey, deployedSecretsOf, digestSetting } from '../../model/settings.ts'
-import { mountsVolume } from '../../model/volume-settings.ts'
+import {
+  deployedSecretsKey,
+  deployedSecretsOf,
+  digestSetting,
+} from '../../model/settings/settings.ts'
+import { mountsVolume } from '../../model/volumes/volume-settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
 import type { SecretsCommand } from '../../store/state/kinds/secrets.ts'

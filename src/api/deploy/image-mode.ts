@@ -2,11 +2,11 @@
 import { FndError } from '../../base/errors.ts'
 import type { Trial, TryStart } from '../../exec/instances/trial.ts'
 import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
-import { functionSettings } from '../../model/function-settings.ts'
 import { commandsSetting, ownCommandOnly, pidOneHintFor } from '../../model/images/service.ts'
 import { ownImageDomain } from '../../model/images/stored-image.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import type { App, Fn } from '../../model/objects.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { type EnvironmentDeps, withServiceDefaults } from '../objects/environment.ts'
 

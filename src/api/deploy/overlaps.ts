@@ -4,7 +4,7 @@
  */
 
 import { shellWord } from '../../base/shell-word.ts'
-import { type Notice, notice } from '../../model/notices.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { Command } from '../../store/state/commands.ts'
 import type { Reads } from '../../store/state/state.ts'
 

@@ -12,7 +12,7 @@ import {
   pathsAnnotation,
   pathsOutside,
   volumeSettings,
-} from '../../model/volume-settings.ts'
+} from '../../model/volumes/volume-settings.ts'
 import { rolloutMsMax } from '../../rollout/decide.ts'
 import { findOutsideFiles, type OutsideFilesDeps } from '../../volumes/outside/outside-files.ts'
 import type { AdminRequest } from '../access/admin-request.ts'

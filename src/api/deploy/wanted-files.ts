@@ -13,9 +13,9 @@ import {
   includesAll,
   type WantedFiles,
 } from '../../model/named-volumes/wanted-files.ts'
-import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
-import { volumeSettings } from '../../model/volume-settings.ts'
+import { volumeSettings } from '../../model/volumes/volume-settings.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { ReleasePlan } from '../../processes/types.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import type { DeployLock } from '../../store/state/kinds/deploy-locks.ts'

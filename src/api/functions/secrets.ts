@@ -2,7 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import { fileSecretPrefix } from '../../model/images/mounted-files.ts'
-import { deployedSecretsOf } from '../../model/settings.ts'
+import { deployedSecretsOf } from '../../model/settings/settings.ts'
 import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { type AdminDeps, fnStampFrom, requireApp, requireFn } from '../admin.ts'

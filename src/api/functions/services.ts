@@ -2,7 +2,7 @@
 import { FndError } from '../../base/errors.ts'
 import { finishedMarker, isFinished } from '../../model/services/finished.ts'
 import { stoppedMsOf, stoppedSetting } from '../../model/services/stopped.ts'
-import { restoringSetting } from '../../model/settings.ts'
+import { restoringSetting } from '../../model/settings/settings.ts'
 import type { ListStarts } from '../../rollout/waiting-starts.ts'
 import type { ReadUsage } from '../../uptime/usage.ts'
 import type { WireService } from '../../wire/services.ts'

@@ -6,7 +6,7 @@ import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { type Signer, versionSuffix } from '../../gateway/version-url.ts'
 import { bundleSettings } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
-import { digestSetting, settingPrefix } from '../../model/settings.ts'
+import { digestSetting, settingPrefix } from '../../model/settings/settings.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { startSettingsOf } from '../../store/state/kinds/start-settings.ts'
 import {

@@ -1,5 +1,5 @@
 /** What the nodes leave open of an app, whatever its settings ask for. */
-import { describeAllGaps } from '../../model/firewall-gaps.ts'
+import { describeAllGaps } from '../../model/network/firewall-gaps.ts'
 import type { NetworkSurvey } from '../../network/survey.ts'
 import { type AdminDeps, requireApp } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'

@@ -1,7 +1,7 @@
 /** Keeps the ids of private functions out of scrapes that have no token. */
 import type { Signer } from '../../gateway/version-url.ts'
 import { includesRole } from '../../model/access.ts'
-import { isPrivate } from '../../model/settings.ts'
+import { isPrivate } from '../../model/settings/settings.ts'
 import type { Routes } from '../../store/state/state.ts'
 import type { Authorizer } from '../auth.ts'
 import type { MetricsView } from '../metrics.ts'

@@ -2,8 +2,8 @@
 
 import { imageServiceOf } from '../../model/images/service.ts'
 import { type BundleManifest, isWholeApp } from '../../model/manifests/manifest.ts'
+import { hasPrivatePorts, opensAnyPort } from '../../model/network/private-ports.ts'
 import type { Annotations, App, Fn } from '../../model/objects.ts'
-import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
 import {
   appDomainsOf,
   defaultHostSetting,

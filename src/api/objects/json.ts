@@ -1,9 +1,9 @@
 /** Converts apps, functions and triggers to the JSON of Fn's API, and parses Fn's timestamps. */
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import { textResponse } from '../../http/server/response.ts'
-import { withoutMarker } from '../../model/app-network.ts'
+import { withoutMarker } from '../../model/network/app-network.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
-import { hiddenValue, invokeKeySetting } from '../../model/settings.ts'
+import { hiddenValue, invokeKeySetting } from '../../model/settings/settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../wire/objects.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 

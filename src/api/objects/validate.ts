@@ -5,17 +5,26 @@
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
 import { stringifyExact } from '../../base/parse/json-text.ts'
-import { appNetworkSince, serviceNamesMarker, withoutMarker } from '../../model/app-network.ts'
-import { functionSettings } from '../../model/function-settings.ts'
 import { commandsSetting } from '../../model/images/service.ts'
 import { layersSetting, sourceHashKey } from '../../model/images/stored-image.ts'
 import type { AppInput, CommonInput, FnInput, TriggerInput } from '../../model/inputs.ts'
+import { parseSyslogUrl } from '../../model/logs/syslog-url.ts'
+import {
+  appNetworkSince,
+  serviceNamesMarker,
+  withoutMarker,
+} from '../../model/network/app-network.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
-import { annotationOf, protectionAskedBy, protectiveAnnotationOf } from '../../model/protective.ts'
 import { hostSetting, shareHostSetting } from '../../model/routing/hosts.ts'
 import { patternError } from '../../model/routing/patterns.ts'
 import { isScheduleKey, replacingSchedule } from '../../model/schedules/schedule.ts'
 import { withSharedPortMarker } from '../../model/services/visitors.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import {
+  annotationOf,
+  protectionAskedBy,
+  protectiveAnnotationOf,
+} from '../../model/settings/protective.ts'
 import {
   digestSetting,
   hiddenValue,
@@ -27,8 +36,7 @@ import {
   settingPrefix,
   settingsConflict,
   storedInvokeKey,
-} from '../../model/settings.ts'
-import { parseSyslogUrl } from '../../model/syslog-url.ts'
+} from '../../model/settings/settings.ts'
 import type { AppPatch, FnPatch, TriggerPatch } from '../../store/state/commands.ts'
 import { checkHostClaim, type HostClaimDeps, hostClashMessage } from './host-claim.ts'
 import { derivedKeys, parseTime } from './json.ts'

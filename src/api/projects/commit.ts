@@ -2,9 +2,9 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/instances/trial.ts'
+import { describeTcpPorts, hasPrivatePorts } from '../../model/network/private-ports.ts'
 import type { Fn } from '../../model/objects.ts'
-import { describeTcpPorts, hasPrivatePorts } from '../../model/private-ports.ts'
-import { processCountsOf } from '../../model/process-types.ts'
+import { processCountsOf } from '../../model/services/process-types.ts'
 import type { Outcome } from '../../store/state/applied.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { contentOf, currentOf, type Version } from '../../store/state/kinds/versions.ts'

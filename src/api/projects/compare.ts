@@ -1,16 +1,16 @@
 /** Describes how a stored object differs from the desired one. Pure. */
 
+import { layersSetting } from '../../model/images/stored-image.ts'
+import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import {
   allowFromSetting,
   appNetworkOf,
   isolatedSetting,
   serviceNamesMarker,
-} from '../../model/app-network.ts'
-import { layersSetting } from '../../model/images/stored-image.ts'
-import { memoryQuotaSetting } from '../../model/memory-quota.ts'
+} from '../../model/network/app-network.ts'
+import { allowedPortsSetting, publishSetting } from '../../model/network/published-ports.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
-import { allowedPortsSetting, publishSetting } from '../../model/published-ports.ts'
-import { pausedSetting } from '../../model/retry-policy.ts'
+import { pausedSetting } from '../../model/queue/retry-policy.ts'
 import { needsNodeMarker, runtimeSetting } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { sharedPortMarker } from '../../model/services/visitors.ts'
@@ -19,8 +19,8 @@ import {
   digestSetting,
   invokeKeySetting,
   privateSetting,
-} from '../../model/settings.ts'
-import { imageVolumesSetting } from '../../model/volume-settings.ts'
+} from '../../model/settings/settings.ts'
+import { imageVolumesSetting } from '../../model/volumes/volume-settings.ts'
 
 type Stored = Partial<App & Fn & Trigger>
 

@@ -1,5 +1,5 @@
 /** Words the warning about a first start that failed during a deploy. Pure. */
-import { type Notice, notice } from '../../model/notices.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { FirstFailure } from '../../uptime/first-failures.ts'
 
 /** Some clients get the notices in a header, whose size proxies limit. */

@@ -4,12 +4,12 @@
  * broker's host name. Pure.
  */
 
-import { mountText, namedMounts } from '../../model/container-setting-types.ts'
-import { allSettings, functionSettings } from '../../model/function-settings.ts'
 import { filesSetting } from '../../model/images/mounted-files.ts'
 import type { Fn } from '../../model/objects.ts'
-import { annotationKeyOf } from '../../model/setting.ts'
-import { namedVolumesSetting, volumeSettings } from '../../model/volume-settings.ts'
+import { mountText, namedMounts } from '../../model/settings/container-setting-types.ts'
+import { allSettings, functionSettings } from '../../model/settings/function-settings.ts'
+import { annotationKeyOf } from '../../model/settings/setting.ts'
+import { namedVolumesSetting, volumeSettings } from '../../model/volumes/volume-settings.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 
 /** Clients up to 0.7.0 do not say which settings they know. */

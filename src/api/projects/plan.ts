@@ -4,8 +4,8 @@ import { type ErrorCode, FndError } from '../../base/errors.ts'
 import { deployRecordsSince } from '../../model/deploys/record.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
+import { hasPrivatePorts } from '../../model/network/private-ports.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
-import { hasPrivatePorts } from '../../model/private-ports.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
 import { isFinished } from '../../model/services/finished.ts'
@@ -14,7 +14,7 @@ import {
   hiddenValue,
   invokeKeySetting,
   triggerSettings,
-} from '../../model/settings.ts'
+} from '../../model/settings/settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'

@@ -7,15 +7,19 @@ import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { commandsSetting } from '../../model/images/service.ts'
 import type { FnInput } from '../../model/inputs.ts'
-import { notice } from '../../model/notices.ts'
+import { opensAnyPort } from '../../model/network/private-ports.ts'
 import type { Fn } from '../../model/objects.ts'
-import { opensAnyPort } from '../../model/private-ports.ts'
 import { dependenciesOf, serverGraphOf } from '../../model/services/order.ts'
 import { replicaGroupOf } from '../../model/services/replica-groups.ts'
 import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { refusesVisitors } from '../../model/services/visitors.ts'
-import { mountsVolume, usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
+import {
+  mountsVolume,
+  usesNamedVolumes,
+  volumeSettings,
+} from '../../model/volumes/volume-settings.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { DownMembers } from '../../rollout/groups/replica-groups.ts'
 import type { RolloutService } from '../../rollout/service.ts'
 import type { FailureQuery, FirstFailure } from '../../uptime/first-failures.ts'

@@ -1,9 +1,9 @@
 /** Checks that the functions of a project have the config and secrets that they require. */
 
-import { functionSettings } from '../../model/function-settings.ts'
-import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
-import { readSettings } from '../../model/setting.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { readSettings } from '../../model/settings/setting.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import { invalid, type Plan } from './plan.ts'
 

@@ -6,9 +6,9 @@
 
 import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import { notice } from '../../model/notices.ts'
 import { dependenciesOf } from '../../model/services/order.ts'
-import { functionMemoryMbMax } from '../../model/setting-sections/instance.ts'
+import { functionMemoryMbMax } from '../../model/settings/sections/instance.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { AnnounceNames } from '../../network/announce.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ClaimUploads } from '../../volumes/uploads/claims.ts'

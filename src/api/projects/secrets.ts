@@ -5,7 +5,7 @@
 
 import { fileSecretPrefix } from '../../model/images/mounted-files.ts'
 import type { Fn } from '../../model/objects.ts'
-import { deployedSecretsKey, deployedSecretsOf } from '../../model/settings.ts'
+import { deployedSecretsKey, deployedSecretsOf } from '../../model/settings/settings.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import {
   ownerOfSecret,

@@ -1,9 +1,9 @@
 /** Gives new subfolders to the services that a stored step of a deploy does not restart. */
 
 import { FndError } from '../../base/errors.ts'
-import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
-import { volumeSettings } from '../../model/volume-settings.ts'
+import { volumeSettings } from '../../model/volumes/volume-settings.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { WithAdminRequest } from '../admin.ts'
 
 export interface SubfolderDeps {

@@ -1,7 +1,7 @@
 /** Starts a service for its deploy, and switches it to Node if it works better there. */
 import { FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/instances/trial.ts'
-import { notice } from '../../model/notices.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
 
 /** How one start has ended. Without a result or an error, nothing is known about it. */

@@ -1,14 +1,14 @@
 /** Tells a deploy which port a service's visitors reach, or why its settings keep them out. */
 
 import type { PortChoice } from '../../exec/driver.ts'
-import { type Notice, notice } from '../../model/notices.ts'
+import { publishedPortsOf } from '../../model/network/published-ports.ts'
 import type { Fn } from '../../model/objects.ts'
-import { publishedPortsOf } from '../../model/published-ports.ts'
 import {
   httpPortOf,
   isHttpPortAlsoPrivate,
   refusesVisitors,
 } from '../../model/services/visitors.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 
 export interface Exposure {
   /** Whether the service has a trigger, or the deploy asks for one. */

@@ -1,7 +1,5 @@
 /** Places the named volumes of a project, including those that a later request brings. */
 
-import { namedMounts } from '../../model/container-setting-types.ts'
-import { functionSettings } from '../../model/function-settings.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import type { ChangedService } from '../../model/named-volumes/wanted.ts'
 import {
@@ -13,14 +11,16 @@ import {
 } from '../../model/named-volumes/wanted-files.ts'
 import type { Annotations, Fn } from '../../model/objects.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
-import { annotationKeyOf } from '../../model/setting.ts'
+import { namedMounts } from '../../model/settings/container-setting-types.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { annotationKeyOf } from '../../model/settings/setting.ts'
 import {
   keepImageVolumesSetting,
   mayUseVolumes,
   namedVolumesSetting,
   volumeSettings,
   volumesSetting,
-} from '../../model/volume-settings.ts'
+} from '../../model/volumes/volume-settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { mergeAnnotations } from '../../store/state/patch.ts'
 import type { Reads } from '../../store/state/state.ts'

@@ -1,6 +1,6 @@
 /** Parses the query parameters that select calls. Pure. */
 import { invalidField } from '../../gateway/queued/options.ts'
-import { finishedStates, type ShownState, unfinishedStates } from '../../model/call-states.ts'
+import { finishedStates, type ShownState, unfinishedStates } from '../../model/queue/call-states.ts'
 import type { CallFilter } from '../../queue/call-filter.ts'
 import type { ChangeType } from '../../queue/calls.ts'
 import { type FilterQuery, stateList, stateNames } from '../../wire/calls.ts'

@@ -1,7 +1,7 @@
 /** Lists, runs, pauses and removes schedules. They are set as annotations of their function. */
 
 import { FndError } from '../../base/errors.ts'
-import { policyOf } from '../../model/retry-policy.ts'
+import { policyOf } from '../../model/queue/retry-policy.ts'
 import { nextStart, nextStarts } from '../../model/schedules/cron.ts'
 import { meaningOf } from '../../model/schedules/cron-meaning.ts'
 import {

@@ -1,7 +1,7 @@
 /** A name leads to one service of an app. */
 import { FndError } from '../../base/errors.ts'
+import { aliasesOf } from '../../model/network/private-ports.ts'
 import type { Fn } from '../../model/objects.ts'
-import { aliasesOf } from '../../model/private-ports.ts'
 import { enforce, isRollback, isWritten, type Rule } from './rule.ts'
 
 export const uniqueAliases: Rule = ({ after, fns }) => {

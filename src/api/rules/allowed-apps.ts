@@ -1,7 +1,7 @@
 /** Warns when `allow-from` comes to name a missing app, since whoever creates that is admitted. */
 
-import { appNetworkOf } from '../../model/app-network.ts'
-import { type Notice, notice } from '../../model/notices.ts'
+import { appNetworkOf } from '../../model/network/app-network.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { Transition } from '../../store/state/transition.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
 import type { Facts } from './rule.ts'

@@ -2,9 +2,9 @@
 
 import { FndError } from '../../base/errors.ts'
 import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
-import { notice } from '../../model/notices.ts'
-import { hasPrivatePorts } from '../../model/private-ports.ts'
-import { hasVolume } from '../../model/volume-settings.ts'
+import { hasPrivatePorts } from '../../model/network/private-ports.ts'
+import { hasVolume } from '../../model/volumes/volume-settings.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { Command, ObjectCommand } from '../../store/state/commands.ts'
 import { forWrittenFns, type Rule, type WrittenFn } from './rule.ts'
 

@@ -1,10 +1,10 @@
 /** Warns of values that the container of a service will not get. */
 
-import { functionSettings } from '../../model/function-settings.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
-import { notice } from '../../model/notices.ts'
 import { asksForNoMemoryLimit, hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
-import { readSettings } from '../../model/setting.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { readSettings } from '../../model/settings/setting.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { Rule } from './rule.ts'
 
 /** Some images use the variable for something else, such as the port of their database. */

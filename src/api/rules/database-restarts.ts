@@ -1,10 +1,10 @@
 /** Finds the databases that a change restarts. A database is a service with a private port. */
 
 import { instanceIdentityOf, served } from '../../model/deploys/rollout.ts'
-import { type Notice, notice } from '../../model/notices.ts'
-import { hasTcpPorts } from '../../model/private-ports.ts'
+import { hasTcpPorts } from '../../model/network/private-ports.ts'
 import { isLikelyDatabase } from '../../model/services/order.ts'
 import { isStopped } from '../../model/services/stopped.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import { replacesInstances } from '../../rollout/affected.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { identityOfSealed } from '../../store/state/kinds/sealed.ts'

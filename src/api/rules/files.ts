@@ -5,8 +5,12 @@ import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import { filesSetting } from '../../model/images/mounted-files.ts'
 import { activeMountsOf } from '../../model/named-volumes/active.ts'
-import { type Notice, notice } from '../../model/notices.ts'
-import { pathsOutside, usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
+import {
+  pathsOutside,
+  usesNamedVolumes,
+  volumeSettings,
+} from '../../model/volumes/volume-settings.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { FnChange } from '../../store/state/transition.ts'
 import { databaseNotice, trialDatabasesMethod } from '../../volumes/outside/databases.ts'
 import type { DiscardReview } from '../../volumes/outside/discard-review.ts'

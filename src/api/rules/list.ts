@@ -1,6 +1,6 @@
 /** The rules that every change passes, whichever route or command it comes from. */
 
-import type { Notice } from '../../model/notices.ts'
+import type { Notice } from '../../model/warnings/notices.ts'
 import type { NetworkSurvey } from '../../network/survey.ts'
 import type { Rules } from '../access/admin-request.ts'
 import { uniqueAliases } from './aliases.ts'

@@ -3,9 +3,8 @@
 import { shellWord } from '../../base/shell-word.ts'
 import { assignVolumes } from '../../model/named-volumes/assign.ts'
 import { refusal } from '../../model/named-volumes/wanted.ts'
-import { type Notice, notice } from '../../model/notices.ts'
 import type { Annotations } from '../../model/objects.ts'
-import { restoringSetting } from '../../model/settings.ts'
+import { restoringSetting } from '../../model/settings/settings.ts'
 import {
   hasVolume,
   imageVolumesSetting,
@@ -15,7 +14,8 @@ import {
   volumeNameOf,
   volumeSettings,
   volumesSetting,
-} from '../../model/volume-settings.ts'
+} from '../../model/volumes/volume-settings.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { Command } from '../../store/state/commands.ts'
 import { mapSteps, stepsIn } from '../../store/state/commands.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'

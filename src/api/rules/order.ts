@@ -1,11 +1,11 @@
 /** Checks `depends-on` and `run-once`. */
 
 import { FndError } from '../../base/errors.ts'
-import { functionSettings } from '../../model/function-settings.ts'
 import type { Fn } from '../../model/objects.ts'
 import { dependenciesOf, findCycle, roleOf } from '../../model/services/order.ts'
-import { readSettings } from '../../model/setting.ts'
-import { restoringSetting } from '../../model/settings.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { readSettings } from '../../model/settings/setting.ts'
+import { restoringSetting } from '../../model/settings/settings.ts'
 import { enforce, forWrittenFns, isRollback, type Rule } from './rule.ts'
 
 /**

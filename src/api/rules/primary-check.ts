@@ -1,8 +1,9 @@
 /** Warns if the name of a replica group cannot lead to its primary. */
-import { type Notice, notice } from '../../model/notices.ts'
-import { hasPrivatePorts } from '../../model/private-ports.ts'
+
+import { hasPrivatePorts } from '../../model/network/private-ports.ts'
 import { ownerOfName } from '../../model/services/group-names.ts'
 import { primaryCheckOf, replicaGroupsOf } from '../../model/services/replica-groups.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import { isWritten, type Rule } from './rule.ts'
 
 export const reachablePrimary: Rule = ({ after, fns }) => {

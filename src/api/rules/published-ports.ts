@@ -1,20 +1,20 @@
 /** A published port belongs to one service, and every node must be able to open it. */
 
 import { FndError } from '../../base/errors.ts'
-import { notice } from '../../model/notices.ts'
-import type { Fn } from '../../model/objects.ts'
-import { firstPrivatePort } from '../../model/private-ports.ts'
+import { firstPrivatePort } from '../../model/network/private-ports.ts'
 import {
   databaseWarningOf,
   isOnlyLocal,
   localAdviceOf,
   publishedPortsOf,
   sendsProxyHeader,
-} from '../../model/published-ports.ts'
+} from '../../model/network/published-ports.ts'
+import type { Fn } from '../../model/objects.ts'
 import { databasePorts, mailPorts } from '../../model/services/known-ports.ts'
 import { roleOf } from '../../model/services/order.ts'
-import { labelOf, overlaps, type PublishedPort } from '../../model/setting-sections/published.ts'
-import { isPrivate, requiresInvokeKey } from '../../model/settings.ts'
+import { labelOf, overlaps, type PublishedPort } from '../../model/settings/sections/published.ts'
+import { isPrivate, requiresInvokeKey } from '../../model/settings/settings.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { PortSurvey } from '../../ports/published/survey.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { FnState, Transition } from '../../store/state/transition.ts'

@@ -7,8 +7,8 @@ import {
   quotaMbOf,
 } from '../../model/memory-quota.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { processCountsOf } from '../../model/process-types.ts'
-import { fnSettings } from '../../model/settings.ts'
+import { processCountsOf } from '../../model/services/process-types.ts'
+import { fnSettings } from '../../model/settings/settings.ts'
 import type { AppState } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'
 import type { Facts, Rule } from './rule.ts'

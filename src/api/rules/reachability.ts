@@ -1,14 +1,14 @@
 /** Warns if a node cannot isolate an app, or if the name of a service does not lead to it. */
 
-import { appNetworkOf } from '../../model/app-network.ts'
-import { describeGaps } from '../../model/firewall-gaps.ts'
-import { type Notice, notice } from '../../model/notices.ts'
+import { appNetworkOf } from '../../model/network/app-network.ts'
+import { describeGaps } from '../../model/network/firewall-gaps.ts'
+import { opensAnyPort, tcpPortsOf } from '../../model/network/private-ports.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { opensAnyPort, tcpPortsOf } from '../../model/private-ports.ts'
 import { canBePrimary } from '../../model/services/group-names.ts'
 import { serviceNameOf } from '../../model/services/names.ts'
 import { replicaGroupOf } from '../../model/services/replica-groups.ts'
 import { isStopped } from '../../model/services/stopped.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { NetworkSurvey, NodeNetwork } from '../../network/survey.ts'
 import type { AppState, Transition } from '../../store/state/transition.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'

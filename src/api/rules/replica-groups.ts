@@ -1,11 +1,11 @@
 /** Warns if the members of a replica group cannot be kept on different nodes. */
 
 import { countOf } from '../../base/format.ts'
-import { notice } from '../../model/notices.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { replicaGroupsOf } from '../../model/services/replica-groups.ts'
 import { isStopped } from '../../model/services/stopped.ts'
-import { mountsVolume, volumeNameOf } from '../../model/volume-settings.ts'
+import { mountsVolume, volumeNameOf } from '../../model/volumes/volume-settings.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import { isWritten, type Rule } from './rule.ts'
 
 export const separateReplicas: Rule = ({ after, fns }, { state }) => {

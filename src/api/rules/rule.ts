@@ -1,7 +1,7 @@
 /** What a rule is. */
 
 import { FndError } from '../../base/errors.ts'
-import { type Notice, notice } from '../../model/notices.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { SecretBox } from '../../store/secrets.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { FnChange, FnState, Transition } from '../../store/state/transition.ts'

@@ -2,8 +2,8 @@
 
 import { FndError } from '../../base/errors.ts'
 import { runsOnce } from '../../model/images/service.ts'
+import { hasTcpPorts } from '../../model/network/private-ports.ts'
 import type { Fn } from '../../model/objects.ts'
-import { hasTcpPorts } from '../../model/private-ports.ts'
 import { schedulesOf } from '../../model/schedules/schedule.ts'
 import type { FnState } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'

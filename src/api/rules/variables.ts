@@ -2,15 +2,15 @@
 
 import { StartError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { notice } from '../../model/notices.ts'
 import {
   referencesIn,
   referenceTo,
   tcpPortsOf,
   withoutReferences,
-} from '../../model/private-ports.ts'
+} from '../../model/network/private-ports.ts'
 import { namedGroupsOf } from '../../model/services/group-names.ts'
-import { restoringSetting } from '../../model/settings.ts'
+import { restoringSetting } from '../../model/settings/settings.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import { ownerOfSecret } from '../../store/state/kinds/secrets.ts'
 import type { AppState, Transition } from '../../store/state/transition.ts'
 import type { Facts, Rule } from './rule.ts'

@@ -1,12 +1,12 @@
 /** Says what a rollback means for visitors: it brings back a version's ports, but no triggers. */
 
-import { notice } from '../../model/notices.ts'
-import { hasPrivatePorts, opensAnyPort } from '../../model/private-ports.ts'
+import { hasPrivatePorts, opensAnyPort } from '../../model/network/private-ports.ts'
 import {
   httpPortOf,
   isHttpPortAlsoPrivate,
   refusesVisitors,
 } from '../../model/services/visitors.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import { forWrittenFns, isRollback, type Rule } from './rule.ts'
 
 /** The rollback of an app brings triggers back too, and lists those itself. */

@@ -1,12 +1,16 @@
 /** Says what a change does to the files that functions keep. */
 
 import { shellWord } from '../../base/shell-word.ts'
-import { functionSettings } from '../../model/function-settings.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
-import { notice } from '../../model/notices.ts'
 import type { Fn } from '../../model/objects.ts'
-import { annotationKeyOf, readSettings } from '../../model/setting.ts'
-import { usesNamedVolumes, volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { annotationKeyOf, readSettings } from '../../model/settings/setting.ts'
+import {
+  usesNamedVolumes,
+  volumeNameOf,
+  volumeSettings,
+} from '../../model/volumes/volume-settings.ts'
+import { notice } from '../../model/warnings/notices.ts'
 import type { FnState } from '../../store/state/transition.ts'
 import { fileNotices, removalNotice } from '../../volumes/messages/path-notices.ts'
 import { sizeText } from '../../volumes/messages/texts.ts'

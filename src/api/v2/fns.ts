@@ -1,6 +1,6 @@
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
-import { functionMemoryMbMax } from '../../model/setting-sections/instance.ts'
+import { functionMemoryMbMax } from '../../model/settings/sections/instance.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import {
   type AdminDeps,

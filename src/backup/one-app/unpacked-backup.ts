@@ -6,7 +6,7 @@
 import { existsSync, mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { packsDirName } from '../../cluster/files/packs.ts'
-import type { StoredSnapshot } from '../../model/volume.ts'
+import type { StoredSnapshot } from '../../model/volumes/volume.ts'
 import { Bundles } from '../../store/bundles/bundles.ts'
 import { LmdbRedis } from '../../store/redis/lmdb.ts'
 import { SecretBox } from '../../store/secrets.ts'

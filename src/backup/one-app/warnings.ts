@@ -1,6 +1,7 @@
 /** What `fnd status` says about the restore of one app. */
-import type { Warning } from '../../model/health.ts'
-import { restoringSetting } from '../../model/settings.ts'
+
+import { restoringSetting } from '../../model/settings/settings.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { Reads } from '../../store/state/state.ts'
 
 /** Expected, because one app must not stop a script that restarts the nodes. */

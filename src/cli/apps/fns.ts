@@ -3,7 +3,10 @@ import { rolloutText } from '../../model/deploys/rollout-text.ts'
 import { nounOf } from '../../model/fn-noun.ts'
 import { dataWarning } from '../../model/manifests/service.ts'
 import { limitMemorySetting } from '../../model/services/memory-limit.ts'
-import { keepImageVolumesSetting, namedVolumesSetting } from '../../model/volume-settings.ts'
+import {
+  keepImageVolumesSetting,
+  namedVolumesSetting,
+} from '../../model/volumes/volume-settings.ts'
 import type { RunningFn } from '../../wire/functions.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'

@@ -5,7 +5,7 @@ import {
   appNames,
   isolatedSetting,
   parseAppNames,
-} from '../../model/app-network.ts'
+} from '../../model/network/app-network.ts'
 import type { WireApp, WireNetworkGap } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { joinValues } from '../flags/options.ts'

@@ -2,8 +2,8 @@
 
 import { CliError } from '../../base/cli-error.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { functionSettings } from '../../model/function-settings.ts'
-import { annotationKeyOf } from '../../model/setting.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { annotationKeyOf } from '../../model/settings/setting.ts'
 import type { WireProcessType } from '../../wire/functions.ts'
 import { changeAndWait } from '../changes.ts'
 import type { Deployed } from '../deploy/types.ts'

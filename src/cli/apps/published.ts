@@ -1,6 +1,10 @@
 /** The published ports of an app in `fnd apps`: the flag, and what is shown. */
 import { InvalidArgumentError } from 'commander'
-import { allowedPortsSetting, describePublished, portRanges } from '../../model/published-ports.ts'
+import {
+  allowedPortsSetting,
+  describePublished,
+  portRanges,
+} from '../../model/network/published-ports.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import { joinValues } from '../flags/options.ts'
 

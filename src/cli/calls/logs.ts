@@ -2,7 +2,7 @@ import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { tryParseJson } from '../../base/parse/json-text.ts'
 import { fieldsOf } from '../../base/shape.ts'
-import { originText } from '../../model/log-origin.ts'
+import { originText } from '../../model/logs/log-origin.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { addTimeOptions } from '../flags/options.ts'
 import {

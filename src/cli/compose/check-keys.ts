@@ -1,7 +1,7 @@
 /** Judges the keys of a stack by the table in `keys.ts`. Pure. */
 import { nearNames } from '../../base/near.ts'
-import { flagSettings } from '../../model/function-settings.ts'
-import { fieldNameOf } from '../../model/setting.ts'
+import { flagSettings } from '../../model/settings/function-settings.ts'
+import { fieldNameOf } from '../../model/settings/setting.ts'
 import { keyRows } from './keys.ts'
 import { isForeignExtension } from './spec/parse.ts'
 import type { Stack } from './spec/stack.ts'

@@ -1,7 +1,7 @@
 /** `fnd deploy`, `fnd diff` and `fnd dev` for Compose files. */
 
 import { CliError } from '../../base/cli-error.ts'
-import { functionSettings } from '../../model/function-settings.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
 import { commonCommandVersion } from '../deploy/old-servers/features.ts'
 import { deploy } from '../deploy/pipeline.ts'

@@ -2,11 +2,12 @@
  * Compares the containers that the files ask for with those of the last deploy. A service keeps
  * what its data or its stops may depend on, and the stack's notes name what changes. Pure.
  */
-import { namedMounts } from '../../model/container-setting-types.ts'
+
 import { hostNameOf } from '../../model/services/stateful.ts'
-import { annotationKeyOf, fieldNameOf, type Setting } from '../../model/setting.ts'
-import { service as rows } from '../../model/setting-sections/service.ts'
-import { mountsVolume } from '../../model/volume-settings.ts'
+import { namedMounts } from '../../model/settings/container-setting-types.ts'
+import { service as rows } from '../../model/settings/sections/service.ts'
+import { annotationKeyOf, fieldNameOf, type Setting } from '../../model/settings/setting.ts'
+import { mountsVolume } from '../../model/volumes/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FuncFile } from '../project/format.ts'
 import type { Project, ProjectFn } from '../project/load.ts'

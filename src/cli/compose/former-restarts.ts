@@ -2,10 +2,11 @@
  * Up to 0.7.0, fnd restarted a service after any exit, and a worker that limits its own lifetime
  * may rely on that. A service deployed then keeps that policy until its file states one. Pure.
  */
-import { functionSettings } from '../../model/function-settings.ts'
+
 import { roleOf } from '../../model/services/order.ts'
 import { isTrouble } from '../../model/services/state.ts'
-import { annotationKeyOf } from '../../model/setting.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { annotationKeyOf } from '../../model/settings/setting.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { WireService } from '../../wire/services.ts'
 import type { Project, ProjectFn } from '../project/load.ts'

@@ -1,13 +1,13 @@
 /** What earlier deploys have left on the server, so that no mount changes its meaning silently. */
 
 import { CliError } from '../../base/cli-error.ts'
-import { namedMounts } from '../../model/container-setting-types.ts'
-import { functionSettings } from '../../model/function-settings.ts'
 import { filesSetting } from '../../model/images/mounted-files.ts'
 import type { VolumeLayout } from '../../model/named-volumes/layout.ts'
-import { annotationKeyOf } from '../../model/setting.ts'
-import { deployedSecretsKey } from '../../model/settings.ts'
-import { layoutSetting } from '../../model/volume-settings.ts'
+import { namedMounts } from '../../model/settings/container-setting-types.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { annotationKeyOf } from '../../model/settings/setting.ts'
+import { deployedSecretsKey } from '../../model/settings/settings.ts'
+import { layoutSetting } from '../../model/volumes/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { findApp, listFns } from '../objects.ts'

@@ -1,7 +1,7 @@
 /** Lets a Compose file deploy to a cluster that lacks some of its settings. Pure. */
 
-import { allSettings } from '../../model/function-settings.ts'
-import { fieldNameOf } from '../../model/setting.ts'
+import { allSettings } from '../../model/settings/function-settings.ts'
+import { fieldNameOf } from '../../model/settings/setting.ts'
 import type { FuncFile } from '../project/format.ts'
 import type { Project } from '../project/load.ts'
 import type { Stack } from './spec/stack.ts'

@@ -1,6 +1,6 @@
 /** The list of what is public, with which the deploy of a Compose file ends. */
-import { describePublished, publishSetting } from '../../model/published-ports.ts'
-import { privateSetting } from '../../model/settings.ts'
+import { describePublished, publishSetting } from '../../model/network/published-ports.ts'
+import { privateSetting } from '../../model/settings/settings.ts'
 import { processNotes } from '../apps/processes.ts'
 import type { FndClient } from '../client.ts'
 import { hostNotes, hostUrlsOf, listAddresses, prefixNotes } from '../deploy/report/addresses.ts'

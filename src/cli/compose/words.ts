@@ -1,7 +1,7 @@
 /** Puts advice into the words of a Compose file. Pure. */
 
-import { flagSettings, functionSettings } from '../../model/function-settings.ts'
-import { fieldNameOf } from '../../model/setting.ts'
+import { flagSettings, functionSettings } from '../../model/settings/function-settings.ts'
+import { fieldNameOf } from '../../model/settings/setting.ts'
 import { type FieldWriter, inFieldWords, mapAdvice } from '../project/field-words.ts'
 
 /** The fields of app.yaml that a key of Compose sets, and that `x-fnd` therefore lacks. */

@@ -1,7 +1,7 @@
 /** The steps of every deploy. `single.ts` and `../project/deploy.ts` describe what is deployed. */
 
 import { CliError } from '../../base/cli-error.ts'
-import { namedVolumesSetting } from '../../model/volume-settings.ts'
+import { namedVolumesSetting } from '../../model/volumes/volume-settings.ts'
 import { warnOfDownDatabases } from '../down-databases.ts'
 import { listFns } from '../objects.ts'
 import { followRollouts } from '../rollouts.ts'

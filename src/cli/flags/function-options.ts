@@ -1,8 +1,8 @@
 /** The flags for function settings, shared by `fnd deploy`, `diff`, `run` and `fns update`. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { flagSettings, functionSettings } from '../../model/function-settings.ts'
-import type { Setting } from '../../model/setting.ts'
-import { describeDefault, parseSetting, toApiSettings } from '../../model/setting-texts.ts'
+import { flagSettings, functionSettings } from '../../model/settings/function-settings.ts'
+import type { Setting } from '../../model/settings/setting.ts'
+import { describeDefault, parseSetting, toApiSettings } from '../../model/settings/setting-texts.ts'
 import type { FnFields } from '../../wire/objects.ts'
 import { lazyEnvFile } from '../env-file.ts'
 import { overriddenKeys, spacedNameWarnings, unprotectedWarnings } from './input-warnings.ts'

@@ -1,5 +1,5 @@
 /** Finds input that is accepted, as in earlier releases, but is likely a mistake. Pure. */
-import { annotationOf, protectionAskedBy } from '../../model/protective.ts'
+import { annotationOf, protectionAskedBy } from '../../model/settings/protective.ts'
 
 type Values = Readonly<Record<string, unknown>>
 

@@ -2,9 +2,9 @@
 
 import { isLoopback } from '../../base/parse/address.ts'
 import { clusterVersionHeader } from '../../model/access.ts'
-import { pausedSetting } from '../../model/retry-policy.ts'
+import { pausedSetting } from '../../model/queue/retry-policy.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
-import { invokeKeySetting, privateSetting } from '../../model/settings.ts'
+import { invokeKeySetting, privateSetting } from '../../model/settings/settings.ts'
 import type { FndClient } from '../client.ts'
 import { endpointOf, fnPathFrom, invokeEndpoint, requireFn } from '../objects.ts'
 

@@ -1,7 +1,11 @@
 /** Says that a function is private or has a rate limit, and how to call it. Pure. */
 
 import { shellWord } from '../../base/shell-word.ts'
-import { privateSetting, rateLimitBySetting, rateLimitSetting } from '../../model/settings.ts'
+import {
+  privateSetting,
+  rateLimitBySetting,
+  rateLimitSetting,
+} from '../../model/settings/settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { Deployed } from '../deploy/types.ts'
 

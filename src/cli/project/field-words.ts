@@ -3,8 +3,8 @@
  * advise with flags, but a flag would apply to every service of a project, and only once. Pure.
  */
 
-import { flagSettings } from '../../model/function-settings.ts'
-import { fieldNameOf } from '../../model/setting.ts'
+import { flagSettings } from '../../model/settings/function-settings.ts'
+import { fieldNameOf } from '../../model/settings/setting.ts'
 
 /** The flags whose field has another name, or is no setting. */
 const ownFields: Readonly<Record<string, string>> = {

@@ -1,11 +1,15 @@
 /** The fields of func.yaml and app.yaml. */
 
-import { appNames, parseAppNames } from '../../model/app-network.ts'
-import { flagSettings, functionSettings, type SettingRow } from '../../model/function-settings.ts'
 import { parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
+import { appNames, parseAppNames } from '../../model/network/app-network.ts'
 import { overlapPolicies, schedulePlatforms } from '../../model/schedules/schedule.ts'
-import { fieldNameOf, type StoredValue } from '../../model/setting.ts'
-import { parseMilliCores } from '../../model/setting-types.ts'
+import {
+  flagSettings,
+  functionSettings,
+  type SettingRow,
+} from '../../model/settings/function-settings.ts'
+import { fieldNameOf, type StoredValue } from '../../model/settings/setting.ts'
+import { parseMilliCores } from '../../model/settings/setting-types.ts'
 import {
   annotation,
   fail,

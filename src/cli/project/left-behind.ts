@@ -2,9 +2,9 @@
 
 import type { CliError } from '../../base/cli-error.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { namedMounts } from '../../model/container-setting-types.ts'
 import type { PlacedMount, VolumeLayout } from '../../model/named-volumes/layout.ts'
-import { layoutSetting } from '../../model/volume-settings.ts'
+import { namedMounts } from '../../model/settings/container-setting-types.ts'
+import { layoutSetting } from '../../model/volumes/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { anonymousVolumeName } from '../compose/mounts/volume-names.ts'

@@ -8,8 +8,8 @@ import {
   packMountedFiles,
 } from '../../bundler/mounted-files.ts'
 import type { ProjectMount } from '../../bundler/mounted-links.ts'
-import { namedMounts } from '../../model/container-setting-types.ts'
 import { volumePathOf } from '../../model/images/mounted-files.ts'
+import { namedMounts } from '../../model/settings/container-setting-types.ts'
 import type { FileField, FuncFile } from './format.ts'
 import type { ProjectFn } from './load.ts'
 

@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { lenientTextOf } from '../../base/text.ts'
-import { protectionAskedBy } from '../../model/protective.ts'
+import { protectionAskedBy } from '../../model/settings/protective.ts'
 
 const nameLikeFuncFile = /^(?:func|fnd?|function)\.(?:ya?ml|json)(?:\.txt)?$/i
 const field = /^[\s{]*"?(\w+)"?:[ \t]*"?([^\s",}#]*)/gm

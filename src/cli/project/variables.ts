@@ -1,6 +1,6 @@
 /** Replaces `${NAME}` in the values of project files, with the operators of shells and Compose. */
 import { CliError } from '../../base/cli-error.ts'
-import { withoutReferences } from '../../model/private-ports.ts'
+import { withoutReferences } from '../../model/network/private-ports.ts'
 
 export type Variables = Readonly<Record<string, string | undefined>>
 

@@ -1,6 +1,6 @@
 /** Operator warnings about missing copies of files. */
 
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import { type Census, isOnMajority, type Obstacle, type Shortage } from './census.ts'
 

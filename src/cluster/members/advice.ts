@@ -1,6 +1,6 @@
 /** Warnings about the cluster for operators, each with what to do about it. */
 
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import { majority } from './autopilot.ts'
 import { buildText } from './build.ts'
 import type { ClusterHealth, NodeReport } from './control.ts'

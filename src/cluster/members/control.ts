@@ -1,8 +1,8 @@
 /** The cluster's interface to the API and the command line. `members.ts` implements it. */
 
 import * as is from '../../base/shape.ts'
-import type { Warning } from '../../model/health.ts'
 import type { NodeState } from '../../model/objects.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import { openEnum } from '../link/formats.ts'

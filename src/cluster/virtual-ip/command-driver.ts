@@ -3,7 +3,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { ignoreCodes } from '../../base/errors.ts'
 import type { VirtualIpCommand } from '../../config/virtual-ip.ts'
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { AddressDriver } from './driver.ts'
 
 const outputCharsMax = 300

@@ -1,5 +1,5 @@
 /** Routes the traffic of the virtual IP to this node while it has the lease. */
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 
 /** The TCP ports of the clients that wait for a response of this node. */
 export type AwaitingPorts = () => ReadonlySet<number>

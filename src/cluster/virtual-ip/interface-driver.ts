@@ -23,7 +23,7 @@ import {
   SOCK_DGRAM,
 } from '../../linux/constants.ts'
 import type { Syscall } from '../../linux/syscall.ts'
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import { isAddressInUse } from './conflict.ts'
 import { Connections } from './connections.ts'
 import type { AddressDriver, AwaitingPorts } from './driver.ts'

@@ -11,7 +11,7 @@
 import { ignoreOperational } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { backoffMs } from '../../base/time/backoff.ts'
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import type { Peers } from '../link/types.ts'
 import type { AddressDriver, AwaitingPorts } from './driver.ts'

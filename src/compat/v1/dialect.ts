@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import type { Annotations } from '../../model/objects.ts'
-import { type Dialect, dialectSetting } from '../../model/settings.ts'
+import { type Dialect, dialectSetting } from '../../model/settings/settings.ts'
 
 export const texts = {
   fn: {

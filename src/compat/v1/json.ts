@@ -2,7 +2,7 @@
 import { annotationsToWire, appToWire, timeText } from '../../api/objects/json.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { sourceOf } from '../../model/routing/v1-route.ts'
-import { type Dialect, fnSettings, routeSettings } from '../../model/settings.ts'
+import { type Dialect, fnSettings, routeSettings } from '../../model/settings/settings.ts'
 import type { V1App, V1Route } from '../../wire/compat.ts'
 
 export interface Route {

@@ -4,7 +4,7 @@ import { errorResponseTo } from '../../api/errors.ts'
 import { pathNotFound } from '../../api/not-found.ts'
 import { FndError } from '../../base/errors.ts'
 import { pathOf } from '../../http/url.ts'
-import type { Dialect } from '../../model/settings.ts'
+import type { Dialect } from '../../model/settings/settings.ts'
 
 export function v1NotFound(request: Request, dialect: Dialect | undefined): Response {
   const path = pathOf(request.url)

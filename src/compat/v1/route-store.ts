@@ -21,7 +21,7 @@ import {
   type RouteInput,
   sourceOf,
 } from '../../model/routing/v1-route.ts'
-import { type Dialect, type RouteHeaders, routeSettings } from '../../model/settings.ts'
+import { type Dialect, type RouteHeaders, routeSettings } from '../../model/settings/settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { firstOnly, unpaged, type V1Deps } from './admin.ts'

@@ -6,7 +6,7 @@ import { FndError } from '../../base/errors.ts'
 import { decodePath, pathOf } from '../../http/url.ts'
 import type { App } from '../../model/objects.ts'
 import { cleanPath } from '../../model/routing/v1-route.ts'
-import type { Dialect } from '../../model/settings.ts'
+import type { Dialect } from '../../model/settings/settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import type { Reads } from '../../store/state/state.ts'
 import {

@@ -6,7 +6,7 @@ import type { AppInput } from '../../model/inputs.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { patternError } from '../../model/routing/patterns.ts'
 import { appFieldsOf, type RouteInput, sourceOf } from '../../model/routing/v1-route.ts'
-import { type Dialect, formats } from '../../model/settings.ts'
+import { type Dialect, formats } from '../../model/settings/settings.ts'
 import { texts } from './dialect.ts'
 import { typeOf } from './json.ts'
 

@@ -2,7 +2,7 @@
 
 import Anser from 'anser'
 import { plainText } from '../../cli/output/terminal-text.ts'
-import { originText } from '../../model/log-origin.ts'
+import { originText } from '../../model/logs/log-origin.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { widthOf } from './log-layout.ts'
 

@@ -2,7 +2,7 @@
 
 import { useMemo } from 'preact/hooks'
 import { explainCallError } from '../../base/format.ts'
-import { originText } from '../../model/log-origin.ts'
+import { originText } from '../../model/logs/log-origin.ts'
 import type { WireBody, WireFnResponse } from '../../wire/exec.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import type { Cause } from '../lib/failures.ts'

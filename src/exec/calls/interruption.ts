@@ -1,7 +1,7 @@
 /** Calls that fnd cuts short. Each reason completes a sentence that ends in "because". */
 import { systemClock } from '../../base/time/clock.ts'
 import { pollUntil } from '../../base/time/wait.ts'
-import { stopTimeoutMsOf } from '../../model/settings.ts'
+import { stopTimeoutMsOf } from '../../model/settings/settings.ts'
 import type { InstanceObserver } from '../observers.ts'
 import type { ActiveCall } from './active-call.ts'
 

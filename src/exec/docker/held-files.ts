@@ -4,7 +4,7 @@
  */
 import { readFileSync, readlinkSync } from 'node:fs'
 import { isSystemError } from '../../linux/errors.ts'
-import { isWithin } from '../../model/volume-settings.ts'
+import { isWithin } from '../../model/volumes/volume-settings.ts'
 import { HeldFiles, openDirectory } from '../service/held-files.ts'
 import type { WritableDir } from '../service/written.ts'
 import { isInContainer } from './usage.ts'

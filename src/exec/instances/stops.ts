@@ -6,7 +6,7 @@
 
 import { systemClock } from '../../base/time/clock.ts'
 import { withTimeout } from '../../base/time/wait.ts'
-import { stopTimeoutMsOf } from '../../model/settings.ts'
+import { stopTimeoutMsOf } from '../../model/settings/settings.ts'
 import type { RunningInstance } from '../calls/active-call.ts'
 import type { FnSpec, Instance } from '../driver.ts'
 import { memoryLimitMbOf } from '../driver.ts'

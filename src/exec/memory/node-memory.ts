@@ -3,7 +3,7 @@
  * processes when that exceeds the node's total. See docs/decisions/0031-memory-by-use.md.
  */
 
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { Exit, FnSpec, MeasuredProcess, StartSpec } from '../driver.ts'
 import { memoryLimitMbOf } from '../driver.ts'
 import type { HostMemory } from '../host/host-memory.ts'

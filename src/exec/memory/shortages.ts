@@ -1,5 +1,5 @@
 /** Remembers which processes were ended for memory, for `fnd status`. */
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 
 const shownMs = 600_000
 const lately = `in the last ${shownMs / 60_000} minutes`

@@ -3,7 +3,7 @@
  * nothing says which. docs/internals/instances.md lists the rules. Pure.
  */
 import type { ImageProgram } from '../../model/images/entry-point.ts'
-import type { ServiceSettings } from '../../model/settings.ts'
+import type { ServiceSettings } from '../../model/settings/settings.ts'
 
 export interface Expectation {
   /** The ports on which the previous instance has listened. */

@@ -1,7 +1,7 @@
 /** Checks a running web process: at its health path's interval, or else after a failed call. */
 import { contain } from '../../base/faults.ts'
-import { functionSettings } from '../../model/function-settings.ts'
-import type { ServiceSettings } from '../../model/settings.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import type { ServiceSettings } from '../../model/settings/settings.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import {
   alive,

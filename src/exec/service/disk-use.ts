@@ -2,7 +2,7 @@
 import { statfs } from 'node:fs/promises'
 import { shellWord } from '../../base/shell-word.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { FnSpec } from '../driver.ts'
 import { findWritten, type WritableDir, type WrittenFile } from './written.ts'
 

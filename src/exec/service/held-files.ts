@@ -3,7 +3,7 @@ import { closeSync, constants, openSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { assert } from '../../base/errors.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import { isWithin } from '../../model/volume-settings.ts'
+import { isWithin } from '../../model/volumes/volume-settings.ts'
 import { findWritten, type WritableDir, type Written } from './written.ts'
 
 /** A directory of the process. The process may have replaced any of the names with a link. */

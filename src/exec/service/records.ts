@@ -1,9 +1,9 @@
 /** Tracks the running commands of services in both drivers, and what this node learns from them. */
 
-import { functionSettings } from '../../model/function-settings.ts'
 import { dataWarning } from '../../model/manifests/service.ts'
-import { processTypeOf } from '../../model/process-name.ts'
-import { isWithin } from '../../model/volume-settings.ts'
+import { processTypeOf } from '../../model/services/process-name.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { isWithin } from '../../model/volumes/volume-settings.ts'
 import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { DirectoryWatches } from '../files/directory-watches.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'

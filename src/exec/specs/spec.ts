@@ -1,22 +1,22 @@
 /** Builds the spec from which a function's instances are started. Pure. */
 
 import { createHash } from 'node:crypto'
-import { functionSettings } from '../../model/function-settings.ts'
 import type { PlacedMount } from '../../model/named-volumes/layout.ts'
-import type { App, Fn } from '../../model/objects.ts'
 import {
   hasPrivatePorts,
   impliedPortsOf,
   instanceCountOf,
   opensAnyPort,
   tcpPortsOf,
-} from '../../model/private-ports.ts'
+} from '../../model/network/private-ports.ts'
+import type { App, Fn } from '../../model/objects.ts'
 import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
 import { needsEmptyVolume } from '../../model/services/replica-groups.ts'
 import { holdsState } from '../../model/services/stateful.ts'
-import { defaultsOf, readSettings } from '../../model/setting.ts'
-import { type FnSettings, routeSettings } from '../../model/settings.ts'
-import { volumeNameOf, volumeSettings } from '../../model/volume-settings.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
+import { defaultsOf, readSettings } from '../../model/settings/setting.ts'
+import { type FnSettings, routeSettings } from '../../model/settings/settings.ts'
+import { volumeNameOf, volumeSettings } from '../../model/volumes/volume-settings.ts'
 import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
 import type { FnSpec, Format } from '../driver.ts'
 

@@ -3,7 +3,7 @@
  * or `fnd exec`. Each goes through the list of `steps.ts`, and then to its driver.
  */
 import { FndError } from '../../base/errors.ts'
-import { processTypeOf } from '../../model/process-name.ts'
+import { processTypeOf } from '../../model/services/process-name.ts'
 import type { Driver, FnSpec, Instance, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import type { Reservation } from '../memory/node-memory.ts'

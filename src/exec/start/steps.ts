@@ -1,8 +1,8 @@
 /** The one list of what happens before any process of an app starts. */
 
 import { FndError } from '../../base/errors.ts'
-import { processTypeOf } from '../../model/process-name.ts'
 import type { ServerGraph } from '../../model/services/order.ts'
+import { processTypeOf } from '../../model/services/process-name.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { FnSpec, Site, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'

@@ -1,5 +1,10 @@
 import type { App, Fn } from '../../model/objects.ts'
-import { isPrivate, jwtKeySetting, requiresInvokeKey, spaSetting } from '../../model/settings.ts'
+import {
+  isPrivate,
+  jwtKeySetting,
+  requiresInvokeKey,
+  spaSetting,
+} from '../../model/settings/settings.ts'
 
 /** Everything needed to serve one version of a static site. */
 export interface SiteSpec {

@@ -1,5 +1,5 @@
 import { toRawResponse } from '../../http/server/response.ts'
-import { compressSetting } from '../../model/settings.ts'
+import { compressSetting } from '../../model/settings/settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { CallRouteDeps } from '../call-handler.ts'
 import type { Compressor } from './compressor.ts'

@@ -2,7 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import { parseDuration } from '../../base/parse/duration.ts'
-import { isHttpUrl } from '../../model/setting-types.ts'
+import { isHttpUrl } from '../../model/settings/setting-types.ts'
 import type { CallOptions } from '../../queue/intake.ts'
 
 /** Maps each field of a batch line to its header. */

@@ -9,7 +9,7 @@ import { assert } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { SingleFlight } from '../../base/serial.ts'
 import { backoffMs } from '../../base/time/backoff.ts'
-import type { SyslogTarget } from '../../model/syslog-url.ts'
+import type { SyslogTarget } from '../../model/logs/syslog-url.ts'
 import {
   isDatagram,
   openSyslogSocket,

@@ -3,7 +3,7 @@
  * here buffers: bytes that the kernel does not take stay with the caller.
  */
 import { rootCertificates } from '../../base/root-certificates.ts'
-import type { SyslogTarget } from '../../model/syslog-url.ts'
+import type { SyslogTarget } from '../../model/logs/syslog-url.ts'
 import { UnixDatagrams } from './unix-datagrams.ts'
 
 export interface SyslogSocket {

@@ -1,10 +1,10 @@
 /** Takes back what a deploy did to config or settings, and leaves later changes alone. Pure. */
 
-import { isolatedSetting, serviceNamesMarker } from '../app-network.ts'
 import { memoryQuotaSetting } from '../memory-quota.ts'
-import { allowedPortsSetting } from '../published-ports.ts'
+import { isolatedSetting, serviceNamesMarker } from '../network/app-network.ts'
+import { allowedPortsSetting } from '../network/published-ports.ts'
 import { finishedMarker } from '../services/finished.ts'
-import { invokeKeySetting, jwtKeySetting, privateSetting } from '../settings.ts'
+import { invokeKeySetting, jwtKeySetting, privateSetting } from '../settings/settings.ts'
 
 type Strings = Readonly<Record<string, string>>
 

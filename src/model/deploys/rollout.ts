@@ -1,12 +1,12 @@
 /** A rollout: the time between a change of a function and its new instances taking the calls. */
 
-import { allSettings, functionSettings, isApiField } from '../function-settings.ts'
+import { impliedPortsOf } from '../network/private-ports.ts'
+import { publishSetting } from '../network/published-ports.ts'
 import type { App, Config, Fn } from '../objects.ts'
-import { impliedPortsOf } from '../private-ports.ts'
-import { publishSetting } from '../published-ports.ts'
 import { hasNoMemoryLimit } from '../services/memory-limit.ts'
 import { needsEmptyVolume, replicaGroupSetting } from '../services/replica-groups.ts'
-import { annotationKeyOf } from '../setting.ts'
+import { allSettings, functionSettings, isApiField } from '../settings/function-settings.ts'
+import { annotationKeyOf } from '../settings/setting.ts'
 
 /** What the function ran with before the change. Its secrets are in rows of their own. */
 export interface Previous extends Pick<Fn, 'image' | 'memoryMb' | 'config' | 'annotations'> {

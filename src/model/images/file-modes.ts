@@ -1,7 +1,7 @@
 /** The modes and owners of mounted files, which a bundle does not store. Pure. */
 
 import * as is from '../../base/shape.ts'
-import { structure } from '../container-setting-types.ts'
+import { structure } from '../settings/container-setting-types.ts'
 
 export const fileModesMax = 100
 

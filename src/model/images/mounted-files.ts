@@ -1,6 +1,6 @@
 /** The files of a project that the containers of a service get, beside their image. Pure. */
 import * as is from '../../base/shape.ts'
-import { isMountTarget } from '../container-setting-types.ts'
+import { isMountTarget } from '../settings/container-setting-types.ts'
 
 export const filesSetting = 'fnd.io/files'
 /**

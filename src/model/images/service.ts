@@ -1,9 +1,9 @@
 /** An image that runs as a web service. Its settings stand for the manifest of a directory. */
 
-import { functionSettings } from '../function-settings.ts'
 import type { ServiceManifest } from '../manifests/service.ts'
 import type { Fn } from '../objects.ts'
-import { annotationKeyOf, readSettings } from '../setting.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { annotationKeyOf, readSettings } from '../settings/setting.ts'
 
 const { commands } = functionSettings.service
 

@@ -1,7 +1,7 @@
 /** Compares the `VOLUME` paths of an image with the paths of its function's volume. */
 import { posix } from 'node:path'
 import { shellWord } from '../../base/shell-word.ts'
-import { isWithin, volumeFlagsWith } from '../volume-settings.ts'
+import { isWithin, volumeFlagsWith } from '../volumes/volume-settings.ts'
 
 export interface DeclaredVolumes {
   readonly volumes: readonly string[]

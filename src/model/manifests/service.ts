@@ -1,5 +1,5 @@
 /** The manifest of a web service: a whole project, which is run by its own commands. */
-import { functionSettings } from '../function-settings.ts'
+import { functionSettings } from '../settings/function-settings.ts'
 export interface ServiceManifest {
   readonly version: 1
   readonly kind: 'service'

@@ -4,14 +4,14 @@
  */
 
 import { shellWord } from '../../base/shell-word.ts'
-import type { Volume } from '../volume.ts'
+import type { Volume } from '../volumes/volume.ts'
 import {
   imageVolumesSetting,
   isWithin,
   layoutSetting,
   volumeSettings,
   volumesSetting,
-} from '../volume-settings.ts'
+} from '../volumes/volume-settings.ts'
 import { newDirOf, type VolumeLayout } from './layout.ts'
 import {
   type ChangedService,

@@ -1,7 +1,7 @@
 /** Where a service's named volumes are stored. The server records this in an annotation. Pure. */
 
 import * as is from '../../base/shape.ts'
-import { isMountTarget, structure } from '../container-setting-types.ts'
+import { isMountTarget, structure } from '../settings/container-setting-types.ts'
 
 /** A `--volume` path or a result of `newDirOf`. Its encoded form is the name of a directory. */
 const isDirectory = is.where(

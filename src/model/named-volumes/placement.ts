@@ -1,6 +1,6 @@
 /** Chooses the node for a volume. Pure. */
 
-import type { Volume } from '../volume.ts'
+import type { Volume } from '../volumes/volume.ts'
 
 export type PlacedVolume = Pick<Volume, 'name' | 'home' | 'move'>
 

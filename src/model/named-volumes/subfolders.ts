@@ -1,8 +1,8 @@
 /** The subfolders that a mount gets without the project's files, and who may write there. Pure. */
 
 import * as is from '../../base/shape.ts'
-import { structure } from '../container-setting-types.ts'
 import { type FileMode, hostIdsOf, type Ids, idsOf, isFileMode } from '../images/file-modes.ts'
+import { structure } from '../settings/container-setting-types.ts'
 import { isSubpath } from './layout.ts'
 
 /** By mount point, and then by the path below it. */

@@ -3,11 +3,11 @@
 import { createHash } from 'node:crypto'
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { isMountTarget } from '../container-setting-types.ts'
-import { functionSettings } from '../function-settings.ts'
 import type { Fn } from '../objects.ts'
-import { readSettings } from '../setting.ts'
-import { isWithin, volumeSettings } from '../volume-settings.ts'
+import { isMountTarget } from '../settings/container-setting-types.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { readSettings } from '../settings/setting.ts'
+import { isWithin, volumeSettings } from '../volumes/volume-settings.ts'
 import type { PlacedMount } from './layout.ts'
 
 export type Service = Pick<Fn, 'name' | 'image' | 'annotations'>

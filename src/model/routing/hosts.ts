@@ -1,7 +1,7 @@
 /** The host names of triggers: their syntax, their annotations, and a web service's default. */
 import { createHash } from 'node:crypto'
 import type { Annotations } from '../objects.ts'
-import type { Check } from '../setting-types.ts'
+import type { Check } from '../settings/setting-types.ts'
 import { type Pattern, patternError, wholePattern } from './patterns.ts'
 
 /** A host name, optionally with a path, at which a trigger is served too; or a list of them. */

@@ -2,9 +2,9 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { AppInput, FnInput } from '../inputs.ts'
-import { milliCpusMax } from '../setting-sections/instance.ts'
-import { parseMilliCores } from '../setting-types.ts'
-import type { Dialect, RouteHeaders } from '../settings.ts'
+import { milliCpusMax } from '../settings/sections/instance.ts'
+import { parseMilliCores } from '../settings/setting-types.ts'
+import type { Dialect, RouteHeaders } from '../settings/settings.ts'
 
 /** A route as clients write it. Zero and `''` mean "not given", as in Go. */
 export interface RouteInput {

@@ -1,6 +1,6 @@
 /** The times that `snapshot_every` stands for. */
 
-import { looksLikeCron, type SnapshotTimes, volume } from '../setting-sections/volume.ts'
+import { looksLikeCron, type SnapshotTimes, volume } from '../settings/sections/volume.ts'
 import { nextStart, timesError } from './cron.ts'
 
 const zone = 'UTC'

@@ -1,7 +1,7 @@
 /** The replica groups whose name leads to their primary. Pure. */
 
+import { aliasesOf, hasPrivatePorts, opensAnyPort, tcpPortsOf } from '../network/private-ports.ts'
 import type { Fn } from '../objects.ts'
-import { aliasesOf, hasPrivatePorts, opensAnyPort, tcpPortsOf } from '../private-ports.ts'
 import { primaryCheckOf, replicaGroupsOf } from './replica-groups.ts'
 
 export interface NamedGroup {

@@ -1,10 +1,10 @@
 /** Whether the kernel holds a service to its `memory`. Pure. */
 
-import { functionSettings } from '../function-settings.ts'
 import { imageServiceOf } from '../images/service.ts'
 import { quotaMbOf } from '../memory-quota.ts'
 import type { App, Fn } from '../objects.ts'
-import { annotationKeyOf } from '../setting.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { annotationKeyOf } from '../settings/setting.ts'
 
 export const limitMemorySetting = annotationKeyOf(functionSettings.service.limitsMemory)
 

@@ -4,9 +4,9 @@
  * private ports that it seems to use. Pure.
  */
 
-import { functionSettings } from '../function-settings.ts'
-import { referencesIn } from '../private-ports.ts'
-import { annotationKeyOf } from '../setting.ts'
+import { referencesIn } from '../network/private-ports.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { annotationKeyOf } from '../settings/setting.ts'
 import { namesHost } from './names.ts'
 import { areInOneGroup, replicaGroupOf } from './replica-groups.ts'
 import type { Milestone } from './waiting-start.ts'

@@ -1,10 +1,10 @@
 /** Which services of an app are the members of a replica group. Pure. */
 
-import { annotationKeyOf, type Setting } from '../setting.ts'
-import { published } from '../setting-sections/published.ts'
-import { type PrimaryCheck, replicas } from '../setting-sections/replicas.ts'
-import { service } from '../setting-sections/service.ts'
-import { volume } from '../setting-sections/volume.ts'
+import { published } from '../settings/sections/published.ts'
+import { type PrimaryCheck, replicas } from '../settings/sections/replicas.ts'
+import { service } from '../settings/sections/service.ts'
+import { volume } from '../settings/sections/volume.ts'
+import { annotationKeyOf, type Setting } from '../settings/setting.ts'
 
 /** Annotations as they are stored, which is as JSON, or as the API shows them. */
 type Values = Readonly<Record<string, unknown>> | null | undefined

@@ -3,18 +3,18 @@
  * docs/decisions/0037-stateful-services.md lists what fnd does differently for them. Pure.
  */
 
-import { functionSettings } from '../function-settings.ts'
 import { commandsSetting } from '../images/service.ts'
+import { hasPrivatePorts } from '../network/private-ports.ts'
 import type { Fn } from '../objects.ts'
-import { hasPrivatePorts } from '../private-ports.ts'
-import { readSettings } from '../setting.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { readSettings } from '../settings/setting.ts'
 import {
   membersOf,
   mountsVolume,
   type StoredFn,
   sharedSettingsOf,
   volumeNameOf,
-} from '../volume-settings.ts'
+} from '../volumes/volume-settings.ts'
 
 const hostNameLengthMax = 63
 

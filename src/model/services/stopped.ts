@@ -1,8 +1,8 @@
 /** `fnd stop` keeps a function with its data, but runs nothing of it. */
 
-import { functionSettings } from '../function-settings.ts'
 import type { Fn } from '../objects.ts'
-import { annotationKeyOf } from '../setting.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { annotationKeyOf } from '../settings/setting.ts'
 
 export const stoppedSetting = annotationKeyOf(functionSettings.processes.stoppedMs)
 

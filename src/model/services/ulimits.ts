@@ -1,5 +1,5 @@
 /** The resource limits of setrlimit(2) that a service can ask for, as Docker names them. Pure. */
-import { listOf } from '../container-setting-types.ts'
+import { listOf } from '../settings/container-setting-types.ts'
 
 /** The label of each limit in /proc/self/limits. */
 export const ulimitLabels = {

@@ -1,9 +1,9 @@
 /** Whether a service with private ports may get visitors too. Pure. */
 
-import { functionSettings } from '../function-settings.ts'
+import { opensAnyPort, tcpPortsOf } from '../network/private-ports.ts'
 import type { Annotations, Fn } from '../objects.ts'
-import { opensAnyPort, tcpPortsOf } from '../private-ports.ts'
-import { annotationKeyOf, readSettings } from '../setting.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { annotationKeyOf, readSettings } from '../settings/setting.ts'
 import { isStopped } from './stopped.ts'
 
 type Settings = Pick<Fn, 'annotations'>

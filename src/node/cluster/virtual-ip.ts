@@ -10,7 +10,7 @@ import type { ServerRequest } from '../../http/server/request.ts'
 import type { Handler } from '../../http/server/response.ts'
 import { syscall } from '../../linux/syscall.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import type { ReadyCheck } from '../../model/health.ts'
+import type { ReadyCheck } from '../../model/warnings/health.ts'
 import type { WireVirtualIp } from '../../wire/status.ts'
 import type { ClusterNode } from './cluster.ts'
 

@@ -1,7 +1,7 @@
 /** The phase of a start that connects all parts to `fnd status`, `/metrics` and `/readyz`. */
 
 import type { NodeReports } from '../../api/cluster/node.ts'
-import type { ReadyCheck } from '../../model/health.ts'
+import type { ReadyCheck } from '../../model/warnings/health.ts'
 import { diskCheck, dockerCheck, membershipCheck } from '../../status/ready-checks.ts'
 import { makeReports, metricSources } from '../status/reports.ts'
 import { type NodeStatus, openStatus } from '../status/status.ts'

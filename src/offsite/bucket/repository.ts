@@ -1,6 +1,6 @@
 /** The encrypted contents of a prefix: its owner, points and objects. */
 import { FndError } from '../../base/errors.ts'
-import type { StoredSnapshot } from '../../model/volume.ts'
+import type { StoredSnapshot } from '../../model/volumes/volume.ts'
 import type { BackupHead } from '../../store/snapshot/backup.ts'
 import { Cipher } from './cipher.ts'
 import { ownerName, type PointName, parsePoints } from './names.ts'

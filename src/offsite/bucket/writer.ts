@@ -1,6 +1,6 @@
 /** Writes one point: the objects that the bucket lacks, and then their list. */
 import { assert, FndError } from '../../base/errors.ts'
-import type { StoredSnapshot } from '../../model/volume.ts'
+import type { StoredSnapshot } from '../../model/volumes/volume.ts'
 import { type BackupFile, type BackupHead, gapsOf } from '../../store/snapshot/backup.ts'
 import { nameObject, namePoint, type PointName, parseObject } from './names.ts'
 import { requireOwner } from './ownership.ts'

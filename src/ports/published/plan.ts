@@ -1,12 +1,12 @@
 /** Decides which published ports a node opens, and where each leads. Pure. */
-import { publishedPortsOf, sendsProxyHeader } from '../../model/published-ports.ts'
-import { readSettings } from '../../model/setting.ts'
+import { publishedPortsOf, sendsProxyHeader } from '../../model/network/published-ports.ts'
 import {
   labelOf,
   overlaps,
   type PublishedPort,
   published,
-} from '../../model/setting-sections/published.ts'
+} from '../../model/settings/sections/published.ts'
+import { readSettings } from '../../model/settings/setting.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 
 export interface PlannedPort extends PublishedPort {

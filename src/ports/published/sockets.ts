@@ -9,7 +9,7 @@ import type { Address } from '../../base/parse/address.ts'
 import * as c from '../../linux/constants.ts'
 import { SyscallError } from '../../linux/errors.ts'
 import { mustSyscall, syscall } from '../../linux/syscall.ts'
-import type { PublishedPort } from '../../model/setting-sections/published.ts'
+import type { PublishedPort } from '../../model/settings/sections/published.ts'
 import { setResetOnClose } from '../tcp-state.ts'
 import { nameBytesMax, socketNameOf } from './socket-names.ts'
 

@@ -4,7 +4,7 @@ import { sleep } from '../../base/time/wait.ts'
 import { inBody } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
-import type { PublishedPort } from '../../model/setting-sections/published.ts'
+import type { PublishedPort } from '../../model/settings/sections/published.ts'
 import type { ClaimDeps } from './claims.ts'
 
 const isPort = is.object({

@@ -10,8 +10,8 @@ import { inBody } from '../../cluster/link/formats.ts'
 import { type GatherResult, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ManagedPool } from '../../exec/managed-pool.ts'
-import type { Warning } from '../../model/health.ts'
-import { hasPrivatePorts } from '../../model/private-ports.ts'
+import { hasPrivatePorts } from '../../model/network/private-ports.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import {
   affectedBy,
   type CommandReport,

@@ -3,7 +3,7 @@
 import { contain, unitOfRoute } from '../../base/faults.ts'
 import type { FnSpec, Instance } from '../../exec/driver.ts'
 import type { FnLoad } from '../../exec/pool/fleet.ts'
-import { policyOf } from '../../model/retry-policy.ts'
+import { policyOf } from '../../model/queue/retry-policy.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import { ServiceLimit } from './service-limit.ts'
 

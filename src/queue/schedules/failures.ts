@@ -1,10 +1,10 @@
 /** Warns of the schedules whose last run has failed. Every node derives this from the queue. */
 import { shellWord } from '../../base/shell-word.ts'
 import { publicAttemptError } from '../../exec/calls/public-error.ts'
-import type { Warning } from '../../model/health.ts'
 import { nextStart } from '../../model/schedules/cron.ts'
 import { type Schedule, schedulesOf } from '../../model/schedules/schedule.ts'
 import { isStopped } from '../../model/services/stopped.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { QueueReads } from '../../store/queue/reads.ts'
 import type { CallRow } from '../../store/queue/rows.ts'
 import type { FnRoute } from '../../store/state/state.ts'

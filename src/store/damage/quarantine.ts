@@ -1,5 +1,5 @@
 /** Keeps the damaged rows of state.db from being used, while the other rows are. */
-import { invokeKeySetting, privateSetting } from '../../model/settings.ts'
+import { invokeKeySetting, privateSetting } from '../../model/settings/settings.ts'
 import type { DamagePolicy } from '../state/damage-policy.ts'
 import { damagePolicyOf } from '../state/kinds.ts'
 import type { Row, Rows } from '../state/rows.ts'

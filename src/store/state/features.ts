@@ -16,7 +16,7 @@ import {
   scheduledCommandsSince,
   schedulePrefix,
 } from '../../model/schedules/schedule.ts'
-import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings.ts'
+import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings/settings.ts'
 import { ownCommandVersion, versionOfKind } from './codec.ts'
 import {
   type AppPatch,

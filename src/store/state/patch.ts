@@ -4,7 +4,7 @@
  */
 
 import * as is from '../../base/shape.ts'
-import { withoutMarker } from '../../model/app-network.ts'
+import { withoutMarker } from '../../model/network/app-network.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import type { Applied } from './applied.ts'
 import { sortedMap } from './rows.ts'

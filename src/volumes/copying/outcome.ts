@@ -3,7 +3,7 @@
 import { posix } from 'node:path'
 import * as is from '../../base/shape.ts'
 import { shellWord } from '../../base/shell-word.ts'
-import { type Notice, notice } from '../../model/notices.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 
 export type ChangedDatabase = is.Infer<typeof isChangedDatabase>
 const isChangedDatabase = is.object({

@@ -10,7 +10,7 @@ import { findLogSuffixes, sqliteLogSuffixes } from '../../base/files/sqlite-file
 import { disposeAfter } from '../../base/streams/dispose-after.ts'
 import { endWhenStalled } from '../../base/streams/stalled-reader.ts'
 import type { TarEntry } from '../../base/streams/tar.ts'
-import { nextSnapshotNumber, routine, type StoredSnapshot } from '../../model/volume.ts'
+import { nextSnapshotNumber, routine, type StoredSnapshot } from '../../model/volumes/volume.ts'
 import type { ExcerptEntry } from '../disk/excerpt.ts'
 import { partBytes } from '../disk/format.ts'
 import type { NodeVolumes } from '../node-volumes.ts'

@@ -8,7 +8,7 @@
 import { existsSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
-import type { StoredSnapshot } from '../../model/volume.ts'
+import type { StoredSnapshot } from '../../model/volumes/volume.ts'
 import { Catalog } from './catalog.ts'
 import { ChangeWatch } from './change-watch.ts'
 import { selectPaths } from './changed-paths.ts'

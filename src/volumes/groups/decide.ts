@@ -1,6 +1,6 @@
 /** What the leader does with the volume of a replica group's member. Pure. */
 
-import type { Volume } from '../../model/volume.ts'
+import type { Volume } from '../../model/volumes/volume.ts'
 
 export interface PlacementFacts {
   readonly isHomeActive: boolean

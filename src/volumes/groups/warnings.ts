@@ -1,9 +1,9 @@
 /** What `fnd status` says of the volumes of replica groups. */
 
 import { shellWord } from '../../base/shell-word.ts'
-import type { Warning } from '../../model/health.ts'
 import { replicaGroupOf } from '../../model/services/replica-groups.ts'
-import { volumeNameOf } from '../../model/volume-settings.ts'
+import { volumeNameOf } from '../../model/volumes/volume-settings.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { VolumeView } from '../view.ts'
 

@@ -2,8 +2,8 @@
 
 import { dirname } from 'node:path'
 import { shellWord } from '../../base/shell-word.ts'
-import { type Notice, type NoticeCode, notice } from '../../model/notices.ts'
-import { isWithin, volumeFlagsWith } from '../../model/volume-settings.ts'
+import { isWithin, volumeFlagsWith } from '../../model/volumes/volume-settings.ts'
+import { type Notice, type NoticeCode, notice } from '../../model/warnings/notices.ts'
 import type { OutsideFiles } from '../outside/outside-files.ts'
 
 const fileEnding = /[^/]\.(?:db3?|sqlite3?|s3db|duckdb|rdb|json|ya?ml|toml|ini|txt|csv|log)$/i

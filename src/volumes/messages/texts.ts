@@ -1,5 +1,5 @@
 /** How messages describe a volume. Pure. */
-import type { Volume, VolumeSnapshot } from '../../model/volume.ts'
+import type { Volume, VolumeSnapshot } from '../../model/volumes/volume.ts'
 import type { WireVolumeSnapshot } from '../../wire/volumes.ts'
 
 export function ageText(ms: number): string {

@@ -7,7 +7,7 @@ import { readFilePermissions } from '../../exec/docker/service/file-permissions.
 import type { FnSpec } from '../../exec/driver.ts'
 import type { MountPoint, VolumeDir } from '../../exec/files/volume.ts'
 import { hostIdsOf } from '../../model/images/file-modes.ts'
-import { isWithin } from '../../model/volume-settings.ts'
+import { isWithin } from '../../model/volumes/volume-settings.ts'
 import type { Directories } from '../directories.ts'
 import type { VolumeGate } from '../gate.ts'
 import { setOwner } from '../sync/tree.ts'

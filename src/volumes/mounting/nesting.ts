@@ -19,7 +19,7 @@ import {
 import { dirname, join, relative } from 'node:path'
 import { fsyncDirSync } from '../../base/files/fsync.ts'
 import { stepsTo } from '../../exec/service/volume-mounts.ts'
-import { isWithin } from '../../model/volume-settings.ts'
+import { isWithin } from '../../model/volumes/volume-settings.ts'
 import { sourceOf } from '../directories.ts'
 
 /** The stored paths inside `path`, relative to it. A parent comes before its children. */

@@ -6,7 +6,7 @@ import { resolvesWithin } from '../../base/time/wait.ts'
 import { operationalError } from '../../cluster/files/kind.ts'
 import { inHead } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
-import type { Volume } from '../../model/volume.ts'
+import type { Volume } from '../../model/volumes/volume.ts'
 import type { VolumeDeps } from '../deps.ts'
 import type { VolumeView } from '../view.ts'
 

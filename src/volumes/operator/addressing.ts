@@ -3,8 +3,8 @@
 import { posix } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import type { SyncReport } from '../../model/named-volumes/sync-report.ts'
-import type { Volume } from '../../model/volume.ts'
-import { isWithin, mountedDirsOf, mountsOf } from '../../model/volume-settings.ts'
+import type { Volume } from '../../model/volumes/volume.ts'
+import { isWithin, mountedDirsOf, mountsOf } from '../../model/volumes/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
 

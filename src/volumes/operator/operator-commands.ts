@@ -20,8 +20,8 @@ import {
   type Volume,
   type VolumeChange,
   type VolumeSnapshot,
-} from '../../model/volume.ts'
-import { layoutSetting, mountedDirsOf, volumeNameOf } from '../../model/volume-settings.ts'
+} from '../../model/volumes/volume.ts'
+import { layoutSetting, mountedDirsOf, volumeNameOf } from '../../model/volumes/volume-settings.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
 import { unpackInto } from '../copying/archive.ts'

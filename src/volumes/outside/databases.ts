@@ -4,8 +4,8 @@ import * as is from '../../base/shape.ts'
 import { inBody } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ExecParts } from '../../exec/parts.ts'
-import type { Warning } from '../../model/health.ts'
-import { type Notice, notice } from '../../model/notices.ts'
+import type { Warning } from '../../model/warnings/health.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import { volumeAdvice } from './discards.ts'
 
 /** Returns what the last trial start of each function's image wrote, by the function's name. */

@@ -4,8 +4,12 @@ import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import { served } from '../../model/deploys/rollout.ts'
-import { type Notice, notice } from '../../model/notices.ts'
-import { pathsOutside, usesNamedVolumes, volumeSettings } from '../../model/volume-settings.ts'
+import {
+  pathsOutside,
+  usesNamedVolumes,
+  volumeSettings,
+} from '../../model/volumes/volume-settings.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import { adoptionNotices } from '../messages/path-notices.ts'
 import { takenUploadsOf } from '../uploads/claims.ts'

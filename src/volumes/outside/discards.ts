@@ -9,7 +9,7 @@ import { gatherTimeoutMs, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ServiceRecords } from '../../exec/service/records.ts'
 import { isNamedLikeDatabase } from '../../exec/service/written.ts'
-import { volumeFlagsWith } from '../../model/volume-settings.ts'
+import { volumeFlagsWith } from '../../model/volumes/volume-settings.ts'
 
 const isSearch = is.object({ fnId: is.text, types: is.optional(is.array(is.text)) })
 export type Search = is.Infer<typeof isSearch>

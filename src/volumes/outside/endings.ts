@@ -1,9 +1,9 @@
 /** Finds the instances and workers that a change ends, from the state that results. Pure. */
 
 import type { Fn } from '../../model/objects.ts'
-import { givenCountsOf } from '../../model/process-types.ts'
+import { givenCountsOf } from '../../model/services/process-types.ts'
 import { isStopped } from '../../model/services/stopped.ts'
-import { fnSettings } from '../../model/settings.ts'
+import { fnSettings } from '../../model/settings/settings.ts'
 import { replacesInstances } from '../../rollout/affected.ts'
 import { isKeptWarm } from '../../rollout/kept.ts'
 import type { FnRoute } from '../../store/state/state.ts'

@@ -8,7 +8,7 @@ import type { Container } from '../../exec/docker/container.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import type { ServiceProcess } from '../../exec/service/service-process.ts'
-import { pathsOutside } from '../../model/volume-settings.ts'
+import { pathsOutside } from '../../model/volumes/volume-settings.ts'
 
 type Search = is.Infer<typeof isSearch>
 const isSearch = is.object({ fnId: is.text, paths: is.array(is.text) })

@@ -12,7 +12,7 @@ import { PacedTimer } from '../../base/time/paced-timer.ts'
 import { pollUntil } from '../../base/time/wait.ts'
 import { DirectoryWatches } from '../../exec/files/directory-watches.ts'
 import { TreeWatch } from '../../exec/files/tree-watch.ts'
-import type { Warning } from '../../model/health.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import {
   ballastBytesOf,
   ballastPathOf,

@@ -1,6 +1,6 @@
 /** Decides which snapshots are deleted when a disk is short of space. Pure. */
 
-import type { StoredSnapshot, Volume } from '../../model/volume.ts'
+import type { StoredSnapshot, Volume } from '../../model/volumes/volume.ts'
 import { firstUndoPoints } from '../snapshots/retention.ts'
 
 export interface History {

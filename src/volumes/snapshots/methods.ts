@@ -3,7 +3,7 @@
 import * as is from '../../base/shape.ts'
 import { inBody, inHead, nothing } from '../../cluster/link/formats.ts'
 import { PeerMethod } from '../../cluster/link/peer-method.ts'
-import { isSnapshot, snapshotReasons } from '../../model/volume.ts'
+import { isSnapshot, snapshotReasons } from '../../model/volumes/volume.ts'
 
 const isReason = is.literal(...snapshotReasons)
 

@@ -1,5 +1,5 @@
 /** Decides which snapshots are kept. Pure. */
-import type { SnapshotReason, StoredSnapshot } from '../../model/volume.ts'
+import type { SnapshotReason, StoredSnapshot } from '../../model/volumes/volume.ts'
 
 const hourMs = 3_600_000
 const latestMax = 5

@@ -2,7 +2,7 @@
 
 import { ignoreOperational } from '../../base/errors.ts'
 import { intervalMsOf, waitAfterMs } from '../../model/schedules/snapshot-times.ts'
-import type { SnapshotTimes } from '../../model/setting-sections/volume.ts'
+import type { SnapshotTimes } from '../../model/settings/sections/volume.ts'
 import {
   appOfVolume,
   nextSnapshotNumber,
@@ -11,7 +11,7 @@ import {
   type StoredSnapshot,
   type Volume,
   type VolumeSnapshot,
-} from '../../model/volume.ts'
+} from '../../model/volumes/volume.ts'
 import { isIdle } from '../decide.ts'
 import type { VolumeDeps } from '../deps.ts'
 import type { VolumeGate } from '../gate.ts'

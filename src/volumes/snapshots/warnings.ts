@@ -1,8 +1,8 @@
 /** What `fnd status` says about the snapshots of a volume. */
 
 import { shellWord } from '../../base/shell-word.ts'
-import type { Warning } from '../../model/health.ts'
-import type { Volume } from '../../model/volume.ts'
+import type { Volume } from '../../model/volumes/volume.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { Home } from '../home.ts'
 import { ageText, lastSnapshotText } from '../messages/texts.ts'
 

@@ -9,7 +9,7 @@ import type { FnSpec } from '../../exec/driver.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import { served } from '../../model/deploys/rollout.ts'
 import { filesSetting } from '../../model/images/mounted-files.ts'
-import { volumeSettings } from '../../model/volume-settings.ts'
+import { volumeSettings } from '../../model/volumes/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 
 /** The mount points of the named volumes that a function is going to have. */

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { functionMemoryMbMax } from '../../../src/model/setting-sections/instance.ts'
+import { functionMemoryMbMax } from '../../../src/model/settings/sections/instance.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { type Harness, openApi } from '../harness.ts'
 

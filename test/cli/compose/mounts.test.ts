@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import type { MountHistory } from '../../../src/cli/compose/mounts/sources.ts'
 import { uploadsKey } from '../../../src/cli/compose/project.ts'
 import type { FuncFile } from '../../../src/cli/project/format.ts'
-import { namedMounts } from '../../../src/model/container-setting-types.ts'
+import { namedMounts } from '../../../src/model/settings/container-setting-types.ts'
 import { read, withWeb } from './read.ts'
 
 function mount(entries: string, file?: string, top = '', history?: Partial<MountHistory>) {

@@ -1,6 +1,6 @@
 /** Makes slightly odd requests from the working ones of the access walk. */
-import { allSettings } from '../../../src/model/function-settings.ts'
-import { annotationKeyOf } from '../../../src/model/setting.ts'
+import { allSettings } from '../../../src/model/settings/function-settings.ts'
+import { annotationKeyOf } from '../../../src/model/settings/setting.ts'
 import { samples } from '../../api/access/routes.ts'
 import { type Dice, hosts } from './model.ts'
 

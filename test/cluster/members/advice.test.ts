@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'bun:test'
 import { type AdviceInput, advise } from '../../../src/cluster/members/advice.ts'
 import type { NodeReport } from '../../../src/cluster/members/control.ts'
-import type { WarningCode } from '../../../src/model/warning-table.ts'
+import type { WarningCode } from '../../../src/model/warnings/warning-table.ts'
 
 function node(id: number, fields: Partial<NodeReport> = {}): NodeReport {
   return {

@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import fc from 'fast-check'
 import { type OrderedFn, serverGraphOf, stopGroupsOf } from '../../../src/model/services/order.ts'
 import { hostNameOf, movesWhenNodeIsAway } from '../../../src/model/services/stateful.ts'
-import type { StoredFn } from '../../../src/model/volume-settings.ts'
+import type { StoredFn } from '../../../src/model/volumes/volume-settings.ts'
 import { seeded } from '../../seed.ts'
 
 const tcp = { 'fnd.io/tcp': '"1"' }

@@ -1,6 +1,6 @@
 /** An app with a replica group, whose members report their starts and stops to the test. */
 import { expect } from 'bun:test'
-import type { Warning } from '../../../src/model/health.ts'
+import type { Warning } from '../../../src/model/warnings/health.ts'
 import type { WireService } from '../../../src/wire/services.ts'
 import type { WireVolume } from '../../../src/wire/volumes.ts'
 import { Workspace } from '../../deploy/workspace.ts'

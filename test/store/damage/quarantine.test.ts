@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { isPrivate, requiresInvokeKey } from '../../../src/model/settings.ts'
+import { isPrivate, requiresInvokeKey } from '../../../src/model/settings/settings.ts'
 import { Quarantine } from '../../../src/store/damage/quarantine.ts'
 
 function routedAnnotations(annotations: string) {

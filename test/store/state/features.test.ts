@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import type { Annotations } from '../../../src/model/objects.ts'
-import { settingError, settingVersions } from '../../../src/model/settings.ts'
+import { settingError, settingVersions } from '../../../src/model/settings/settings.ts'
 import { ownCommandVersion } from '../../../src/store/state/codec.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { featuresOf, newImagesOf } from '../../../src/store/state/features.ts'

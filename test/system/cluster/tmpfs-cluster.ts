@@ -3,7 +3,7 @@
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, statfsSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Warning } from '../../../src/model/health.ts'
+import type { Warning } from '../../../src/model/warnings/health.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { freePort } from '../../launcher.ts'
 import { cli } from '../../tls/clients.ts'

@@ -1,6 +1,6 @@
 /** The name of a replica group, for processes and for containers. */
 import { expect, test } from 'bun:test'
-import { privateAddressOf } from '../../../src/model/private-ports.ts'
+import { privateAddressOf } from '../../../src/model/network/private-ports.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { groupProject } from '../../ports/group-project.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
-import type { Warning } from '../../../src/model/health.ts'
+import type { Warning } from '../../../src/model/warnings/health.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'

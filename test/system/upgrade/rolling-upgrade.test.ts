@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { version } from '../../../src/base/version.ts'
-import { type ObjectKind, settingVersions } from '../../../src/model/settings.ts'
+import { type ObjectKind, settingVersions } from '../../../src/model/settings/settings.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { cli, clusterTimeoutMs, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { systemClock, type TimerClock } from '../../../src/base/time/clock.ts'
 import type { PeerEndpoint } from '../../../src/cluster/link/peer-method.ts'
-import { usesNamedVolumes } from '../../../src/model/volume-settings.ts'
+import { usesNamedVolumes } from '../../../src/model/volumes/volume-settings.ts'
 import {
   discardNotice,
   searchInTime,

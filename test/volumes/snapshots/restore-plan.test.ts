@@ -8,7 +8,7 @@ import {
   planNumbered,
   restoreCommand,
 } from '../../../src/cli/apps/volumes/restore/plan.ts'
-import type { StoredSnapshot } from '../../../src/model/volume.ts'
+import type { StoredSnapshot } from '../../../src/model/volumes/volume.ts'
 import { snapshotsToDrop } from '../../../src/volumes/snapshots/retention.ts'
 
 const timeOf = (second: number) => new Date(second * 1000).toISOString()

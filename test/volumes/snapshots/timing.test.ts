@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, jest, test } from 'bun:test'
-import { snapshotTimesOf } from '../../../src/model/volume-settings.ts'
+import { snapshotTimesOf } from '../../../src/model/volumes/volume-settings.ts'
 import { restAfterMs } from '../../../src/volumes/snapshots/timing.ts'
 import { pauseWarnings } from '../../../src/volumes/snapshots/warnings.ts'
 import { FakeApp, pass } from './fake-app.ts'

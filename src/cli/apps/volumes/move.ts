@@ -1,7 +1,7 @@
 /** `fnd volumes move` and `fnd volumes move-all` */
 
 import { CliError } from '../../../base/cli-error.ts'
-import { appOfVolume } from '../../../model/volume.ts'
+import { appOfVolume } from '../../../model/volumes/volume.ts'
 import { ageText, sizeText, takenText } from '../../../volumes/messages/texts.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import { requireNode } from '../../cluster/nodes.ts'

@@ -4,18 +4,18 @@ import { describeLoss, type Loss } from '../../../backup/losses.ts'
 import type { SavedApp } from '../../../backup/one-app/saved-app.ts'
 import type { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
+import { storedHashesOf } from '../../../model/images/stored-image.ts'
 import {
   allowFromSetting,
   appNetworkSince,
   isolatedSetting,
   withoutMarker,
-} from '../../../model/app-network.ts'
-import { storedHashesOf } from '../../../model/images/stored-image.ts'
+} from '../../../model/network/app-network.ts'
+import { publishedPortsIn, publishedPortsOf } from '../../../model/network/published-ports.ts'
 import type { Annotations } from '../../../model/objects.ts'
-import { publishedPortsIn, publishedPortsOf } from '../../../model/published-ports.ts'
 import { hostsOf } from '../../../model/routing/hosts.ts'
-import { labelOf, overlaps } from '../../../model/setting-sections/published.ts'
-import { restoringSetting } from '../../../model/settings.ts'
+import { labelOf, overlaps } from '../../../model/settings/sections/published.ts'
+import { restoringSetting } from '../../../model/settings/settings.ts'
 import type { FndClient } from '../../client.ts'
 import { hasCommandVersion } from '../../deploy/old-servers/features.ts'
 import { listApps, listFns, listTriggers } from '../../objects.ts'

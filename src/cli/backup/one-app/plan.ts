@@ -2,10 +2,14 @@
 
 import type { SavedApp, SavedFn } from '../../../backup/one-app/saved-app.ts'
 import { parseExact } from '../../../base/parse/json-text.ts'
-import { appNetworkOf, isolatedSetting, serviceNamesMarker } from '../../../model/app-network.ts'
+import {
+  appNetworkOf,
+  isolatedSetting,
+  serviceNamesMarker,
+} from '../../../model/network/app-network.ts'
+import { privateAddressOf, referenceTo, tcpPortsOf } from '../../../model/network/private-ports.ts'
+import { describePublished, publishSetting } from '../../../model/network/published-ports.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../../model/objects.ts'
-import { privateAddressOf, referenceTo, tcpPortsOf } from '../../../model/private-ports.ts'
-import { describePublished, publishSetting } from '../../../model/published-ports.ts'
 import {
   defaultHostSetting,
   hostSetting,
@@ -21,8 +25,8 @@ import {
   invokeKeySetting,
   privateSetting,
   restoringSetting,
-} from '../../../model/settings.ts'
-import { membersOf, mountsVolume } from '../../../model/volume-settings.ts'
+} from '../../../model/settings/settings.ts'
+import { membersOf, mountsVolume } from '../../../model/volumes/volume-settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
 import { stageKey } from '../../project/stage-rule.ts'
 

@@ -2,9 +2,9 @@
  * A missing file may be what gave a service its domain, or what kept it private. A deploy without
  * that file therefore leaves the addresses of all services as they are. Pure.
  */
-import { proxyProtocolSetting, publishSetting } from '../../../model/published-ports.ts'
+import { proxyProtocolSetting, publishSetting } from '../../../model/network/published-ports.ts'
 import { portSetting } from '../../../model/services/visitors.ts'
-import { jwtKeySetting, privateSetting } from '../../../model/settings.ts'
+import { jwtKeySetting, privateSetting } from '../../../model/settings/settings.ts'
 import type { WireFn, WireTrigger } from '../../../wire/objects.ts'
 import { httpEndpoint } from '../../objects.ts'
 import type { AppFile, FuncFile } from '../../project/format.ts'

@@ -1,11 +1,11 @@
 /** Compares the private files of a project with those of its last deploy. Pure. */
 
 import { relativePath } from '../../../bundler/platform.ts'
-import { namedMounts } from '../../../model/container-setting-types.ts'
 import type { FileModes } from '../../../model/images/file-modes.ts'
-import { annotationKeyOf, type Setting } from '../../../model/setting.ts'
-import { service as rows } from '../../../model/setting-sections/service.ts'
-import { isWithin } from '../../../model/volume-settings.ts'
+import { namedMounts } from '../../../model/settings/container-setting-types.ts'
+import { service as rows } from '../../../model/settings/sections/service.ts'
+import { annotationKeyOf, type Setting } from '../../../model/settings/setting.ts'
+import { isWithin } from '../../../model/volumes/volume-settings.ts'
 import type { WireFn } from '../../../wire/objects.ts'
 import type { Project, ProjectFn } from '../../project/load.ts'
 import { uploadsKey } from '../project.ts'

@@ -4,8 +4,8 @@
  */
 
 import type { FileModes } from '../../../model/images/file-modes.ts'
-import { annotationKeyOf } from '../../../model/setting.ts'
-import { service as rows } from '../../../model/setting-sections/service.ts'
+import { service as rows } from '../../../model/settings/sections/service.ts'
+import { annotationKeyOf } from '../../../model/settings/setting.ts'
 import type { WireFn } from '../../../wire/objects.ts'
 import type { FuncFile } from '../../project/format.ts'
 import type { Project, ProjectFn } from '../../project/load.ts'

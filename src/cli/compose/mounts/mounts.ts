@@ -2,9 +2,9 @@
 
 import { posix } from 'node:path'
 import { shellWord } from '../../../base/shell-word.ts'
-import type { NamedMount } from '../../../model/container-setting-types.ts'
 import type { FileMode } from '../../../model/images/file-modes.ts'
 import type { Subfolders } from '../../../model/named-volumes/subfolders.ts'
+import type { NamedMount } from '../../../model/settings/container-setting-types.ts'
 import type { FileField, FuncFile } from '../../project/format.ts'
 import { targetOf } from '../spec/long-forms.ts'
 import type { Stack } from '../spec/stack.ts'

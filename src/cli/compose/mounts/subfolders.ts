@@ -2,11 +2,11 @@
 
 import { posix, resolve } from 'node:path'
 import { isBelow, relativePath } from '../../../bundler/platform.ts'
-import { storedLengthMax } from '../../../model/container-setting-types.ts'
 import type { FileMode } from '../../../model/images/file-modes.ts'
 import { isSubpath } from '../../../model/named-volumes/layout.ts'
 import type { Subfolders } from '../../../model/named-volumes/subfolders.ts'
-import { isWithin } from '../../../model/volume-settings.ts'
+import { storedLengthMax } from '../../../model/settings/container-setting-types.ts'
+import { isWithin } from '../../../model/volumes/volume-settings.ts'
 import type { Stack } from '../spec/stack.ts'
 import { inspectFolder } from './contents.ts'
 import { folderModeOf } from './modes.ts'

@@ -4,7 +4,7 @@
  */
 
 import { isUlimitName } from '../../../model/services/ulimits.ts'
-import { pidsLimitMax, service as rows } from '../../../model/setting-sections/service.ts'
+import { pidsLimitMax, service as rows } from '../../../model/settings/sections/service.ts'
 import type { Stack } from '../spec/stack.ts'
 import type { Value } from '../spec/value.ts'
 import type { Fields } from './settings.ts'

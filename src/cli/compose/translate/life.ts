@@ -1,5 +1,5 @@
 /** Translates what a file says about restarts, and about the order of an update. Pure. */
-import { functionSettings } from '../../../model/function-settings.ts'
+import { functionSettings } from '../../../model/settings/function-settings.ts'
 import type { Value } from '../spec/value.ts'
 import type { Fields } from './settings.ts'
 

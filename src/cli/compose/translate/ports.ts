@@ -1,9 +1,9 @@
 /** Decides whether a service is public, and at which port. Pure. */
 import { formatAddress } from '../../../base/parse/address.ts'
-import { databaseWarningOf, isOnlyLocal } from '../../../model/published-ports.ts'
+import { databaseWarningOf, isOnlyLocal } from '../../../model/network/published-ports.ts'
+import { tunnelPortsMax } from '../../../model/network/tunnel-ports.ts'
 import { databasePorts } from '../../../model/services/known-ports.ts'
-import { published } from '../../../model/setting-sections/published.ts'
-import { tunnelPortsMax } from '../../../model/tunnel-ports.ts'
+import { published } from '../../../model/settings/sections/published.ts'
 import { anyOf } from '../patterns.ts'
 import type { Value } from '../spec/value.ts'
 import type { Fields } from './settings.ts'

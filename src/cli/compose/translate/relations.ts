@@ -1,6 +1,7 @@
 /** What services say about each other: their names, their order, and which are jobs. Pure. */
-import { functionSettings } from '../../../model/function-settings.ts'
+
 import { serviceNameOf } from '../../../model/services/names.ts'
+import { functionSettings } from '../../../model/settings/function-settings.ts'
 import type { Stack } from '../spec/stack.ts'
 import type { Value } from '../spec/value.ts'
 import { restartPolicyOf } from './life.ts'

@@ -1,8 +1,8 @@
 /** The keys that each become one setting of a service. Pure. */
-import { isMountTarget } from '../../../model/container-setting-types.ts'
-import { functionSettings } from '../../../model/function-settings.ts'
-import type { Setting } from '../../../model/setting.ts'
-import { volumeMbMax } from '../../../model/setting-sections/volume.ts'
+import { isMountTarget } from '../../../model/settings/container-setting-types.ts'
+import { functionSettings } from '../../../model/settings/function-settings.ts'
+import { volumeMbMax } from '../../../model/settings/sections/volume.ts'
+import type { Setting } from '../../../model/settings/setting.ts'
 import type { FuncFile } from '../../project/format.ts'
 import { mebibytesOf, secondsOf, wordsOf } from '../spec/scalars.ts'
 import type { Value } from '../spec/value.ts'

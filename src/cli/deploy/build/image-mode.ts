@@ -1,8 +1,8 @@
 /** Decides from a deploy's flags and the stored function how an image runs. Pure. */
 import { CliError } from '../../../base/cli-error.ts'
-import { functionSettings } from '../../../model/function-settings.ts'
 import { type ImageProgram, skippedEntryPointText } from '../../../model/images/entry-point.ts'
 import { commandsSetting, ownCommandOnly } from '../../../model/images/service.ts'
+import { functionSettings } from '../../../model/settings/function-settings.ts'
 
 type Values = Readonly<Record<string, unknown>>
 

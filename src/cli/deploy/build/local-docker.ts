@@ -14,7 +14,7 @@ import {
   ownImageDomain,
 } from '../../../model/images/stored-image.ts'
 import type { DeclaredVolumes } from '../../../model/images/volumes.ts'
-import { exposedPortsOf } from '../../../model/tunnel-ports.ts'
+import { exposedPortsOf } from '../../../model/network/tunnel-ports.ts'
 import type { SavedImage } from '../../../store/bundles/images/saved.ts'
 import { runTool } from '../../project/run-tool.ts'
 import type { Session } from '../../session.ts'

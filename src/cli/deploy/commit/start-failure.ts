@@ -7,7 +7,7 @@ import type { Misfit } from '../../../bundler/bundle.ts'
 import { missingVolumeIn } from '../../../logs/exceptions/refused-write.ts'
 import { containerRuntime, pidOneHintFor } from '../../../model/images/service.ts'
 import { reachedLimitHintFor } from '../../../model/services/reached-limits.ts'
-import { volumeFlagsWith } from '../../../model/volume-settings.ts'
+import { volumeFlagsWith } from '../../../model/volumes/volume-settings.ts'
 import { plainText } from '../../output/terminal-text.ts'
 import { namesPrivatePort } from '../old-servers/messages.ts'
 

@@ -5,9 +5,9 @@ import type { BundleContent, BundleFile } from '../../../bundler/bundle.ts'
 import type { CodeOptions } from '../../../bundler/content.ts'
 import type { Platform } from '../../../bundler/native/binary.ts'
 import type { DeclaredSchedule } from '../../../bundler/schedules.ts'
-import { functionSettings } from '../../../model/function-settings.ts'
 import { functionsOnNodeSince } from '../../../model/manifests/on-node.ts'
 import { scheduledCommandsSince } from '../../../model/schedules/schedule.ts'
+import { functionSettings } from '../../../model/settings/function-settings.ts'
 import {
   bundleFeatures,
   isOwnScript,

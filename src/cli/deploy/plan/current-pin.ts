@@ -1,9 +1,9 @@
 /** Decides whether a deploy keeps the image that a function is pinned to. Pure. */
 
 import { layersSetting } from '../../../model/images/stored-image.ts'
-import { anyPortSetting } from '../../../model/private-ports.ts'
-import { digestSetting } from '../../../model/settings.ts'
-import { mayUseVolumes } from '../../../model/volume-settings.ts'
+import { anyPortSetting } from '../../../model/network/private-ports.ts'
+import { digestSetting } from '../../../model/settings/settings.ts'
+import { mayUseVolumes } from '../../../model/volumes/volume-settings.ts'
 import type { WireFn } from '../../../wire/objects.ts'
 import { isDatabase } from '../../objects.ts'
 

@@ -1,11 +1,11 @@
 /** Turns an app and its uploaded code into the bodies for `POST /fnd/v1/projects`. */
 
-import { allSettings } from '../../../model/function-settings.ts'
 import { isWholeApp } from '../../../model/manifests/manifest.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
 import { runtimeSetting } from '../../../model/services/runtime.ts'
-import { namedVolumesSetting } from '../../../model/volume-settings.ts'
+import { allSettings } from '../../../model/settings/function-settings.ts'
+import { namedVolumesSetting } from '../../../model/volumes/volume-settings.ts'
 import type { FndClient } from '../../client.ts'
 import { findApp } from '../../objects.ts'
 import type { Session } from '../../session.ts'

@@ -1,10 +1,10 @@
 /** The names that must resolve from the first request of a deploy on. Pure. */
 
-import { functionSettings } from '../../../model/function-settings.ts'
-import { anyPortSetting } from '../../../model/private-ports.ts'
+import { anyPortSetting } from '../../../model/network/private-ports.ts'
 import { serviceNameOf } from '../../../model/services/names.ts'
 import { primaryCheckOf, replicaGroupOf } from '../../../model/services/replica-groups.ts'
-import { annotationKeyOf } from '../../../model/setting.ts'
+import { functionSettings } from '../../../model/settings/function-settings.ts'
+import { annotationKeyOf } from '../../../model/settings/setting.ts'
 import type { UploadedFn } from '../types.ts'
 
 const aliasesSetting = annotationKeyOf(functionSettings.service.aliases)

@@ -1,9 +1,9 @@
 /** The host names, paths and private ports in the output of a deploy. */
 
 import { pathOf } from '../../../http/url.ts'
-import { referenceTo } from '../../../model/private-ports.ts'
+import { referenceTo } from '../../../model/network/private-ports.ts'
 import { defaultHostSetting, hostSetting, isWildcard } from '../../../model/routing/hosts.ts'
-import { keepPrefixSetting } from '../../../model/settings.ts'
+import { keepPrefixSetting } from '../../../model/settings/settings.ts'
 import type { WireDeploy } from '../../../wire/deploys.ts'
 import type { WireTrigger } from '../../../wire/objects.ts'
 import { endpointOf, httpEndpoint } from '../../objects.ts'

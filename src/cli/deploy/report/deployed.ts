@@ -1,8 +1,8 @@
 /** Converts the server's response to what `fnd deploy --json` prints. */
 
 import { shellWord } from '../../../base/shell-word.ts'
-import { describePublished, publishSetting } from '../../../model/published-ports.ts'
-import { privateSetting } from '../../../model/settings.ts'
+import { describePublished, publishSetting } from '../../../model/network/published-ports.ts'
+import { privateSetting } from '../../../model/settings/settings.ts'
 import type { WireDeploy } from '../../../wire/deploys.ts'
 import type { FndClient } from '../../client.ts'
 import { endpointOf, httpEndpoint, invokeEndpoint } from '../../objects.ts'

@@ -1,15 +1,15 @@
 /** What a deploy does about the `VOLUME` paths of an image: it records, reports or refuses them. */
 
 import { CliError } from '../../../base/cli-error.ts'
-import { functionSettings } from '../../../model/function-settings.ts'
 import {
   type DeclaredVolumes,
   imageVolumeWarnings,
   uncoveredVolumes,
   whyVolumeIsHidden,
 } from '../../../model/images/volumes.ts'
-import { readSettings } from '../../../model/setting.ts'
-import { imageVolumesSetting, volumeSettings } from '../../../model/volume-settings.ts'
+import { functionSettings } from '../../../model/settings/function-settings.ts'
+import { readSettings } from '../../../model/settings/setting.ts'
+import { imageVolumesSetting, volumeSettings } from '../../../model/volumes/volume-settings.ts'
 import type { Session } from '../../session.ts'
 import type { BuiltFn } from '../types.ts'
 

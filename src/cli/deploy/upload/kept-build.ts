@@ -4,8 +4,8 @@
  */
 
 import { layersSetting, sourceHashKey } from '../../../model/images/stored-image.ts'
-import { digestSetting } from '../../../model/settings.ts'
-import { imageVolumesSetting, mountsVolume } from '../../../model/volume-settings.ts'
+import { digestSetting } from '../../../model/settings/settings.ts'
+import { imageVolumesSetting, mountsVolume } from '../../../model/volumes/volume-settings.ts'
 import type { WireFn } from '../../../wire/objects.ts'
 import { isDatabase } from '../../objects.ts'
 import type { BuildInputs } from '../build/inputs.ts'

@@ -1,7 +1,7 @@
 import { Argument, InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import { readJwtKey } from '../../../config/legacy.ts'
-import type { Dialect } from '../../../model/settings.ts'
+import type { Dialect } from '../../../model/settings/settings.ts'
 import { collectValues } from '../../flags/options.ts'
 import { formatTable } from '../../output/table.ts'
 import type { CliCommand, Host, Session } from '../../session.ts'

@@ -11,7 +11,7 @@ import {
   nameOf,
   sourceOf,
 } from '../../../model/routing/v1-route.ts'
-import type { Dialect } from '../../../model/settings.ts'
+import type { Dialect } from '../../../model/settings/settings.ts'
 import type { WireFn, WireTrigger } from '../../../wire/objects.ts'
 import { changeAndWait } from '../../changes.ts'
 import { findApp, listFns, listTriggers } from '../../objects.ts'

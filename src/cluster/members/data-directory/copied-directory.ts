@@ -5,7 +5,7 @@
  */
 
 import { saveVolumesFirst } from '../../../base/rejoin.ts'
-import type { Warning } from '../../../model/health.ts'
+import type { Warning } from '../../../model/warnings/health.ts'
 import type { Message, NodeId } from '../../../raft/core/types.ts'
 import { type Hello, type Refusal, refusal } from '../../link/hello.ts'
 

@@ -4,7 +4,7 @@
  */
 import { FndError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
-import type { Warning } from '../../../model/health.ts'
+import type { Warning } from '../../../model/warnings/health.ts'
 import type { WipeNotice } from '../../link/notice.ts'
 
 export interface WipeDetectorDeps {

@@ -1,7 +1,7 @@
 /** A list of log lines that has only the visible ones in the document. */
 import type { RefObject } from 'preact'
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
-import { originText } from '../../../model/log-origin.ts'
+import { originText } from '../../../model/logs/log-origin.ts'
 import type { WireLogLine } from '../../../wire/logs.ts'
 import { localTime } from '../../lib/format.ts'
 import {

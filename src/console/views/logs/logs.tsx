@@ -1,5 +1,5 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
-import { originText } from '../../../model/log-origin.ts'
+import { originText } from '../../../model/logs/log-origin.ts'
 import type { WireLogLine } from '../../../wire/logs.ts'
 import { commands, type LogFilter } from '../../lib/commands.ts'
 import { count, counted, localTime } from '../../lib/format.ts'

@@ -1,12 +1,12 @@
 /** Compares the `VOLUME` paths of an image with everything that its container mounts. Pure. */
 
-import { isMountTarget } from '../../../model/container-setting-types.ts'
 import {
   type DeclaredVolumes,
   imageVolumeWarnings,
   uncoveredVolumes,
   whyVolumeIsHidden,
 } from '../../../model/images/volumes.ts'
+import { isMountTarget } from '../../../model/settings/container-setting-types.ts'
 import type { StartSpec } from '../../driver.ts'
 import type { MountPoint } from '../../files/volume.ts'
 

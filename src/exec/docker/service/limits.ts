@@ -4,7 +4,7 @@ import type { DockerConfig } from '../../../config/docker.ts'
 import type { VariableName } from '../../../config/variables.ts'
 import { loweredLimitNote } from '../../../model/services/reached-limits.ts'
 import type { Ulimit, UlimitName } from '../../../model/services/ulimits.ts'
-import type { ServiceSettings } from '../../../model/settings.ts'
+import type { ServiceSettings } from '../../../model/settings/settings.ts'
 
 export interface ServiceLimits {
   readonly pids: number

@@ -6,7 +6,7 @@ import {
   noEntryPoint,
   replacesEntryPoint,
 } from '../../../model/images/entry-point.ts'
-import type { ServiceSettings } from '../../../model/settings.ts'
+import type { ServiceSettings } from '../../../model/settings/settings.ts'
 import type { StartSpec } from '../../driver.ts'
 import { backgroundWaits } from '../../service/background.ts'
 import type { ServicePlan } from '../container-spec.ts'

@@ -1,5 +1,5 @@
 /** Detects the content type of a body that has none, like Go's `http.DetectContentType`. */
-import type { Dialect } from '../../../model/settings.ts'
+import type { Dialect } from '../../../model/settings/settings.ts'
 
 const sniffedBytesMax = 512
 

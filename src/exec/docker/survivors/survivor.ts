@@ -3,7 +3,7 @@
 import type { ContainerInspectInfo } from 'dockerode'
 import { systemClock } from '../../../base/time/clock.ts'
 import { withTimeout } from '../../../base/time/wait.ts'
-import { stopTimeoutMsOf } from '../../../model/settings.ts'
+import { stopTimeoutMsOf } from '../../../model/settings/settings.ts'
 import type { OutputSink } from '../../driver.ts'
 import { Container } from '../container.ts'
 import { fnLabel } from '../container-spec.ts'

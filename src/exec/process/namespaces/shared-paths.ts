@@ -2,7 +2,7 @@
 import { readdirSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { ignoreCodes, StartError } from '../../../base/errors.ts'
 import { sharingRefusalOf } from '../../../config/shared-paths.ts'
-import { isWithin } from '../../../model/volume-settings.ts'
+import { isWithin } from '../../../model/volumes/volume-settings.ts'
 import { phpEtcNames } from '../languages/php.ts'
 
 export const systemDirs = ['/usr', '/bin', '/sbin', '/lib', '/lib32', '/lib64', '/libx32', '/nix']

@@ -15,7 +15,7 @@ import {
   type VolumeChange,
   type VolumeSnapshot,
   volumesSince,
-} from '../../../model/volume.ts'
+} from '../../../model/volumes/volume.ts'
 import type { Applied } from '../applied.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'

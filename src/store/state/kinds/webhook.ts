@@ -1,7 +1,7 @@
 /** The cluster's one webhook. What it was told is replicated, so that no leader repeats it. */
 
 import * as is from '../../../base/shape.ts'
-import { isDelivery, type Webhook, withDelivery } from '../../../model/webhook.ts'
+import { isDelivery, type Webhook, withDelivery } from '../../../model/warnings/webhook.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { done, rule } from '../kind.ts'
 import { number, type Rows, text } from '../rows.ts'

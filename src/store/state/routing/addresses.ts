@@ -10,7 +10,7 @@ import {
   patternOf,
   wholePattern,
 } from '../../../model/routing/patterns.ts'
-import { triggerSettings } from '../../../model/settings.ts'
+import { triggerSettings } from '../../../model/settings/settings.ts'
 
 /** A trigger with its methods, parsed once from its annotations. */
 interface TriggerEntry {

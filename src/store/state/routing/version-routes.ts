@@ -3,9 +3,9 @@
  * function are read at the first call that needs one, and follow its changes from then on.
  */
 
+import { hasPrivatePorts } from '../../../model/network/private-ports.ts'
 import type { Fn } from '../../../model/objects.ts'
-import { hasPrivatePorts } from '../../../model/private-ports.ts'
-import { hasVolume } from '../../../model/volume-settings.ts'
+import { hasVolume } from '../../../model/volumes/volume-settings.ts'
 import { asVersion, contentOf, type Version } from '../kinds/versions.ts'
 import type { FnRoute, Reads } from '../state.ts'
 import type { RouteTable } from './routes.ts'

@@ -1,7 +1,7 @@
 /** `fnd volumes restore` for one volume. */
 
 import { restoredGroupText } from '../../../../model/services/replica-groups.ts'
-import { appOfVolume } from '../../../../model/volume.ts'
+import { appOfVolume } from '../../../../model/volumes/volume.ts'
 import { takenText } from '../../../../volumes/messages/texts.ts'
 import type { WireVolume, WireVolumeSnapshot } from '../../../../wire/volumes.ts'
 import type { FndClient } from '../../../client.ts'

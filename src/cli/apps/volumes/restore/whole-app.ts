@@ -3,7 +3,7 @@
 import { CliError } from '../../../../base/cli-error.ts'
 import { shellWord } from '../../../../base/shell-word.ts'
 import { stoppedSetting } from '../../../../model/services/stopped.ts'
-import { appOfVolume } from '../../../../model/volume.ts'
+import { appOfVolume } from '../../../../model/volumes/volume.ts'
 import type { WireApp, WireFn } from '../../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../../wire/versions.ts'
 import type { FndClient } from '../../../client.ts'

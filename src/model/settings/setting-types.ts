@@ -1,8 +1,8 @@
 /** The value types of function settings: how each is written, validated and read. Pure. */
 
-import { parseDuration, parseMilliseconds, parseSeconds } from '../base/parse/duration.ts'
-import { mebibyte, parseSize } from '../base/parse/size.ts'
-import { knownMethods } from './routing/methods.ts'
+import { parseDuration, parseMilliseconds, parseSeconds } from '../../base/parse/duration.ts'
+import { mebibyte, parseSize } from '../../base/parse/size.ts'
+import { knownMethods } from '../routing/methods.ts'
 
 /** Returns why a value is invalid, as the rest of a sentence ("must be ..."), or undefined. */
 export type Check = (value: unknown) => string | undefined

@@ -1,5 +1,8 @@
 /** The settings of web services and their processes. Pure. */
 
+import { fileModeMap } from '../../images/file-modes.ts'
+import { imageVolumeMap } from '../../named-volumes/layout.ts'
+import { ulimitList } from '../../services/ulimits.ts'
 import {
   argumentList,
   hostAliases,
@@ -7,9 +10,6 @@ import {
   secretFileMap,
   serviceNames,
 } from '../container-setting-types.ts'
-import { fileModeMap } from '../images/file-modes.ts'
-import { imageVolumeMap } from '../named-volumes/layout.ts'
-import { ulimitList } from '../services/ulimits.ts'
 import {
   annotationKeyOf,
   type FnFacts,

@@ -2,7 +2,7 @@
  * The codes that a `Warning` may have. `npm run docs` writes docs/reference/warnings.md from this
  * table. The server imports only its type, because a warning brings its own message and hint.
  */
-import type { RowName } from '../base/sections.ts'
+import type { RowName } from '../../base/sections.ts'
 
 export interface WarningRow {
   readonly meaning: string

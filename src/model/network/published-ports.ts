@@ -1,10 +1,10 @@
 /** The published ports of a service, and the ports that an app may claim. Pure. */
 
-import { isLoopback } from '../base/parse/address.ts'
-import { listOf } from './container-setting-types.ts'
-import type { Annotations, App, Fn } from './objects.ts'
-import { annotationKeyOf, readSettings } from './setting.ts'
-import { labelOf, type PublishedPort, published } from './setting-sections/published.ts'
+import { isLoopback } from '../../base/parse/address.ts'
+import type { Annotations, App, Fn } from '../objects.ts'
+import { listOf } from '../settings/container-setting-types.ts'
+import { labelOf, type PublishedPort, published } from '../settings/sections/published.ts'
+import { annotationKeyOf, readSettings } from '../settings/setting.ts'
 
 export const publishSetting = annotationKeyOf(published.ports)
 export const proxyProtocolSetting = annotationKeyOf(published.proxiedPorts)

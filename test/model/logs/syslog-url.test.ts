@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { parseSyslogUrl, syslogFormat } from '../../src/model/syslog-url.ts'
+import { parseSyslogUrl, syslogFormat } from '../../../src/model/logs/syslog-url.ts'
 
 describe('a syslog URL', () => {
   const taken: readonly [string, object][] = [

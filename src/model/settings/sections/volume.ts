@@ -1,8 +1,8 @@
 /** The settings of volumes. Pure. */
 
+import { volumeLayout, volumeOptionsMap } from '../../named-volumes/layout.ts'
+import { subfolderMap } from '../../named-volumes/subfolders.ts'
 import { namedMounts } from '../container-setting-types.ts'
-import { volumeLayout, volumeOptionsMap } from '../named-volumes/layout.ts'
-import { subfolderMap } from '../named-volumes/subfolders.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import { boolean, duration, mebibytes, type SettingType, volumePaths } from '../setting-types.ts'
 import { replicas } from './replicas.ts'

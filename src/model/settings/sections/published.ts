@@ -1,6 +1,6 @@
 /** The settings of ports that every node opens for a service. Pure. */
 
-import { formatAddress } from '../../base/parse/address.ts'
+import { formatAddress } from '../../../base/parse/address.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import { type SettingType, seconds, string, tcpPorts } from '../setting-types.ts'
 

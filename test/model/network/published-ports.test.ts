@@ -1,12 +1,12 @@
 import { expect, test } from 'bun:test'
-import { instanceIdentityOf, served } from '../../src/model/deploys/rollout.ts'
-import { hasPrivatePorts, tcpPortsOf } from '../../src/model/private-ports.ts'
-import { describePublished } from '../../src/model/published-ports.ts'
-import { published } from '../../src/model/setting-sections/published.ts'
-import { describeAddresses } from '../../src/model/tunnel-ports.ts'
-import { planPorts } from '../../src/ports/published/plan.ts'
-import type { FnRoute } from '../../src/store/state/state.ts'
-import { aFn, anApp } from '../store/sample.ts'
+import { instanceIdentityOf, served } from '../../../src/model/deploys/rollout.ts'
+import { hasPrivatePorts, tcpPortsOf } from '../../../src/model/network/private-ports.ts'
+import { describePublished } from '../../../src/model/network/published-ports.ts'
+import { describeAddresses } from '../../../src/model/network/tunnel-ports.ts'
+import { published } from '../../../src/model/settings/sections/published.ts'
+import { planPorts } from '../../../src/ports/published/plan.ts'
+import type { FnRoute } from '../../../src/store/state/state.ts'
+import { aFn, anApp } from '../../store/sample.ts'
 
 function routeOf(settings: Record<string, unknown>, name = 'git'): FnRoute {
   const all = Object.entries({ commands: { web: '' }, ...settings })

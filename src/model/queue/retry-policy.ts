@@ -1,9 +1,14 @@
 /** The retry policy of queued calls, read from a function's queue settings. Pure. */
 
-import { backoffMs } from '../base/time/backoff.ts'
-import { functionSettings } from './function-settings.ts'
-import type { Annotations } from './objects.ts'
-import { annotationKeyOf, defaultsOf, readSettings, type SettingsWithDefaults } from './setting.ts'
+import { backoffMs } from '../../base/time/backoff.ts'
+import type { Annotations } from '../objects.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import {
+  annotationKeyOf,
+  defaultsOf,
+  readSettings,
+  type SettingsWithDefaults,
+} from '../settings/setting.ts'
 
 const { queue } = functionSettings
 

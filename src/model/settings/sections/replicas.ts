@@ -1,6 +1,6 @@
 /** The settings of services that replicate their own data. Pure. */
 
-import { serviceNameOf } from '../services/names.ts'
+import { serviceNameOf } from '../../services/names.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import { type SettingType, string } from '../setting-types.ts'
 import { isNotService } from './service.ts'

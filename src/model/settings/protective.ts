@@ -2,7 +2,7 @@
  * Recognises attempts to write a setting that protects something. Other unknown names are ignored,
  * because Fn's tools write some, but ignoring a protective setting would leave a function open.
  */
-import { editDistance } from '../base/near.ts'
+import { editDistance } from '../../base/near.ts'
 
 /** Each setting by its name in a project file, with where it belongs there. */
 const places = {

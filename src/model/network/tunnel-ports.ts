@@ -3,8 +3,8 @@
  * Unlike those in `tcp`, they need not be open, restart nothing, and admit no other app. Pure.
  */
 
-import { formatAddress } from '../base/parse/address.ts'
-import type { Fn } from './objects.ts'
+import { formatAddress } from '../../base/parse/address.ts'
+import type { Fn } from '../objects.ts'
 import { describeTcpPorts, opensAnyPort, privateAddressOf, tcpPortsOf } from './private-ports.ts'
 
 /** The ports that a Compose file lists, with commas. A deploy writes this annotation. */

@@ -1,13 +1,13 @@
 /** The private TCP ports of a service, their addresses, and references to these in config. Pure. */
 
 import { createHash } from 'node:crypto'
-import { type Address, formatAddress } from '../base/parse/address.ts'
+import { type Address, formatAddress } from '../../base/parse/address.ts'
+import { commandsSetting, runsOnce } from '../images/service.ts'
+import type { App, Config, Fn } from '../objects.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { annotationKeyOf, readSettings } from '../settings/setting.ts'
 import { appNetworkOf } from './app-network.ts'
-import { functionSettings } from './function-settings.ts'
-import { commandsSetting, runsOnce } from './images/service.ts'
-import type { App, Config, Fn } from './objects.ts'
 import { publishedPortsOf, publishSetting } from './published-ports.ts'
-import { annotationKeyOf, readSettings } from './setting.ts'
 
 export const tcpSetting = annotationKeyOf(functionSettings.service.tcpPorts)
 export const anyPortSetting = annotationKeyOf(functionSettings.service.opensAnyPort)

@@ -2,9 +2,16 @@
  * The table of function settings. Flags, YAML fields, validation, the instance spec, the retry
  * policy and docs/reference/function-settings.md derive from it. Pure.
  *
- * To add a setting, add a row to its section in setting-sections/, and run `npm run docs`.
+ * To add a setting, add a row to its section in sections/, and run `npm run docs`.
  */
 
+import { access, responses, route } from './sections/http.ts'
+import { instance, limits } from './sections/instance.ts'
+import { published } from './sections/published.ts'
+import { queue } from './sections/queue.ts'
+import { replicas } from './sections/replicas.ts'
+import { processes, service } from './sections/service.ts'
+import { volume } from './sections/volume.ts'
 import {
   annotationKeyOf,
   type FnFacts,
@@ -12,13 +19,6 @@ import {
   type Section,
   type Setting,
 } from './setting.ts'
-import { access, responses, route } from './setting-sections/http.ts'
-import { instance, limits } from './setting-sections/instance.ts'
-import { published } from './setting-sections/published.ts'
-import { queue } from './setting-sections/queue.ts'
-import { replicas } from './setting-sections/replicas.ts'
-import { processes, service } from './setting-sections/service.ts'
-import { volume } from './setting-sections/volume.ts'
 
 export const functionSettings = {
   limits,

@@ -1,7 +1,7 @@
 /** The replicated record of a function's volume, and its state machine. Pure. */
 
-import * as is from '../base/shape.ts'
-import type { DirsByName } from './named-volumes/layout.ts'
+import * as is from '../../base/shape.ts'
+import type { DirsByName } from '../named-volumes/layout.ts'
 
 export const volumesSince = 7
 export const snapshotDeletionSince = 8

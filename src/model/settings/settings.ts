@@ -5,17 +5,16 @@
  */
 
 import { createHash, timingSafeEqual } from 'node:crypto'
+import { memoryQuotaSetting, memoryQuotaType } from '../memory-quota.ts'
 import {
   allowFromSetting,
   appNames,
   appNetworkSince,
   isolatedSetting,
   serviceNamesMarker,
-} from './app-network.ts'
-import { allSettings, functionSettings, isApiField } from './function-settings.ts'
-import { memoryQuotaSetting, memoryQuotaType } from './memory-quota.ts'
-import type { Annotations } from './objects.ts'
-import { allowedPortsSetting, portRanges, publishSetting } from './published-ports.ts'
+} from '../network/app-network.ts'
+import { allowedPortsSetting, portRanges, publishSetting } from '../network/published-ports.ts'
+import type { Annotations } from '../objects.ts'
 import {
   defaultHostSetting,
   type Host,
@@ -25,12 +24,13 @@ import {
   hostsOf,
   redirectWwwSetting,
   shareHostSetting,
-} from './routing/hosts.ts'
-import { methodsSetting } from './routing/methods.ts'
-import { isScheduleKey, scheduleError } from './schedules/schedule.ts'
-import { snapshotTimesError } from './schedules/snapshot-times.ts'
+} from '../routing/hosts.ts'
+import { methodsSetting } from '../routing/methods.ts'
+import { isScheduleKey, scheduleError } from '../schedules/schedule.ts'
+import { snapshotTimesError } from '../schedules/snapshot-times.ts'
+import { allSettings, functionSettings, isApiField } from './function-settings.ts'
+import { formats as formatNames } from './sections/instance.ts'
 import { annotationKeyOf, readSettings, type Setting, type SettingValues } from './setting.ts'
-import { formats as formatNames } from './setting-sections/instance.ts'
 import { boolean, type Check } from './setting-types.ts'
 
 export type { RouteHeaders } from './setting-types.ts'

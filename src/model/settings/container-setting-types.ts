@@ -1,6 +1,6 @@
 /** The value types of the settings that describe a service's container. Pure. */
 
-import { serviceNameOf } from './services/names.ts'
+import { serviceNameOf } from '../services/names.ts'
 import { type SettingType, string } from './setting-types.ts'
 
 export const storedLengthMax = 65_536

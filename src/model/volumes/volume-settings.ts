@@ -1,13 +1,13 @@
 /** What a function's settings say about its volume. */
 
-import { shellWord } from '../base/shell-word.ts'
-import type { Rollout } from './deploys/rollout.ts'
-import { functionSettings } from './function-settings.ts'
-import type { PlacedMount } from './named-volumes/layout.ts'
-import type { Annotations, App, Fn } from './objects.ts'
-import { needsEmptyVolume, replicaGroupOf } from './services/replica-groups.ts'
-import { annotationKeyOf, defaultsOf, readSettings } from './setting.ts'
-import type { SnapshotTimes } from './setting-sections/volume.ts'
+import { shellWord } from '../../base/shell-word.ts'
+import type { Rollout } from '../deploys/rollout.ts'
+import type { PlacedMount } from '../named-volumes/layout.ts'
+import type { Annotations, App, Fn } from '../objects.ts'
+import { needsEmptyVolume, replicaGroupOf } from '../services/replica-groups.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import type { SnapshotTimes } from '../settings/sections/volume.ts'
+import { annotationKeyOf, defaultsOf, readSettings } from '../settings/setting.ts'
 
 export const volumesSetting = annotationKeyOf(functionSettings.volume.paths)
 export const namedVolumesSetting = annotationKeyOf(functionSettings.volume.namedMounts)

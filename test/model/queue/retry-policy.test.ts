@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
-import { readOptions } from '../../src/gateway/queued/options.ts'
-import { decideRetry, deliveryPolicy, policyOf } from '../../src/model/retry-policy.ts'
+import { readOptions } from '../../../src/gateway/queued/options.ts'
+import { decideRetry, deliveryPolicy, policyOf } from '../../../src/model/queue/retry-policy.ts'
 
 test('the backoff doubles up to its limit, with jitter', () => {
   const policy = policyOf({ 'fnd.io/attempts': '9', 'fnd.io/max-retry-delay': '"5s"' })

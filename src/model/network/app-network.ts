@@ -1,6 +1,6 @@
 /** The settings of an app that decide who reaches its private ports, and by which names. Pure. */
-import type { Annotations, App } from './objects.ts'
-import type { Check } from './setting-types.ts'
+import type { Annotations, App } from '../objects.ts'
+import type { Check } from '../settings/setting-types.ts'
 
 export const isolatedSetting = 'fnd.io/isolated'
 export const allowFromSetting = 'fnd.io/allow-from'

@@ -1,5 +1,5 @@
 /** The cluster's webhook, and the warnings that have been sent to it. */
-import * as is from '../base/shape.ts'
+import * as is from '../../base/shape.ts'
 
 /** A warning as the webhook gets it. */
 export const isAlert = is.object({

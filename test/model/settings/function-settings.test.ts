@@ -5,29 +5,33 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
-import { newApp, newFn } from '../../src/api/objects/validate.ts'
-import type { BundleContent } from '../../src/bundler/bundle.ts'
-import { addFnOptions, fnFieldsFrom } from '../../src/cli/flags/function-options.ts'
-import { warnOfRepeats } from '../../src/cli/flags/repeated-flags.ts'
-import { readDocument } from '../../src/cli/project/document.ts'
-import { funcFile } from '../../src/cli/project/format.ts'
-import { fnRequest } from '../../src/cli/project/request.ts'
-import { effectWarnings } from '../../src/cli/setting-warnings.ts'
-import { specOf } from '../../src/exec/specs/spec.ts'
-import { flagSettings, functionSettings, isApiField } from '../../src/model/function-settings.ts'
-import type { FnInput } from '../../src/model/inputs.ts'
-import { assignVolumes } from '../../src/model/named-volumes/assign.ts'
-import type { Fn } from '../../src/model/objects.ts'
-import { policyOf } from '../../src/model/retry-policy.ts'
+import { newApp, newFn } from '../../../src/api/objects/validate.ts'
+import type { BundleContent } from '../../../src/bundler/bundle.ts'
+import { addFnOptions, fnFieldsFrom } from '../../../src/cli/flags/function-options.ts'
+import { warnOfRepeats } from '../../../src/cli/flags/repeated-flags.ts'
+import { readDocument } from '../../../src/cli/project/document.ts'
+import { funcFile } from '../../../src/cli/project/format.ts'
+import { fnRequest } from '../../../src/cli/project/request.ts'
+import { effectWarnings } from '../../../src/cli/setting-warnings.ts'
+import { specOf } from '../../../src/exec/specs/spec.ts'
+import type { FnInput } from '../../../src/model/inputs.ts'
+import { assignVolumes } from '../../../src/model/named-volumes/assign.ts'
+import type { Fn } from '../../../src/model/objects.ts'
+import { policyOf } from '../../../src/model/queue/retry-policy.ts'
+import {
+  flagSettings,
+  functionSettings,
+  isApiField,
+} from '../../../src/model/settings/function-settings.ts'
 import {
   annotationKeyOf,
   fieldNameOf,
   readSettings,
   type Setting,
-} from '../../src/model/setting.ts'
-import { fnSettings } from '../../src/model/settings.ts'
-import { imageVolumesSetting } from '../../src/model/volume-settings.ts'
-import { isKeptWarm } from '../../src/rollout/kept.ts'
+} from '../../../src/model/settings/setting.ts'
+import { fnSettings } from '../../../src/model/settings/settings.ts'
+import { imageVolumesSetting } from '../../../src/model/volumes/volume-settings.ts'
+import { isKeptWarm } from '../../../src/rollout/kept.ts'
 
 const dir = mkdtempSync(join(tmpdir(), 'fnd-settings-'))
 afterAll(() => rmSync(dir, { recursive: true }))

@@ -1,6 +1,6 @@
 /** What a row of the table of function settings is, and how annotations are read by it. Pure. */
 
-import type { Annotations } from './objects.ts'
+import type { Annotations } from '../objects.ts'
 import type { SettingType } from './setting-types.ts'
 
 export interface Setting {

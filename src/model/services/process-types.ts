@@ -1,9 +1,10 @@
 /** The process types of a web service that fnd keeps running, and how many of each. */
-import { functionSettings } from './function-settings.ts'
-import type { ServiceManifest } from './manifests/service.ts'
-import type { Annotations } from './objects.ts'
-import { readSettings } from './setting.ts'
-import { isKeptRunning, type ProcessCounts } from './setting-types.ts'
+
+import type { ServiceManifest } from '../manifests/service.ts'
+import type { Annotations } from '../objects.ts'
+import { functionSettings } from '../settings/function-settings.ts'
+import { readSettings } from '../settings/setting.ts'
+import { isKeptRunning, type ProcessCounts } from '../settings/setting-types.ts'
 
 /** The counts that the function's setting names, which may include types that it lacks. */
 export function givenCountsOf(annotations: Annotations): ProcessCounts {
