@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type Docker from 'dockerode'
 import { assert } from '../src/base/errors.ts'
 import { readConfig } from '../src/config/config.ts'
-import { createOptions } from '../src/exec/docker/container-spec.ts'
+import { createOptions } from '../src/exec/docker/container/container-spec.ts'
 import { requestText, timedRequest } from './figures.ts'
 
 export interface BareContainer {

@@ -3,7 +3,7 @@
 import * as is from '../base/shape.ts'
 import { inHead, nothing } from '../cluster/link/formats.ts'
 import { type PeerEndpoint, PeerMethod } from '../cluster/link/peer-method.ts'
-import { writtenUploadsDir } from '../exec/docker/upload-claims.ts'
+import { writtenUploadsDir } from '../exec/docker/files/upload-claims.ts'
 import { volumeNameOf, volumeSettings } from '../model/volumes/volume-settings.ts'
 import type { Store } from '../store/replica.ts'
 import { rescuedDir, volumesWithRescuedFiles } from '../volumes/outside/rescued-sets.ts'

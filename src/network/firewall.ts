@@ -5,7 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
-import { whyNetworksAreClosed } from '../exec/docker/enter-network.ts'
+import { whyNetworksAreClosed } from '../exec/docker/network/enter-network.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { SyscallError } from '../linux/errors.ts'
 import type { Table } from '../linux/nftables/table.ts'

@@ -2,8 +2,8 @@
 
 import { describeListen, isLoopback } from '../base/parse/address.ts'
 import type { Config } from '../config/config.ts'
-import type { Engine } from '../exec/docker/engine.ts'
-import { isSnap, snapAdvice, snapProblem } from '../exec/docker/snap.ts'
+import type { Engine } from '../exec/docker/daemon/engine.ts'
+import { isSnap, snapAdvice, snapProblem } from '../exec/docker/daemon/snap.ts'
 import type { Isolation, IsolationMeasure } from '../exec/driver.ts'
 import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { ExecParts } from '../exec/parts.ts'

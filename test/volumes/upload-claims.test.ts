@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { addClaim, claimFileOf } from '../../src/exec/docker/upload-claims.ts'
+import { addClaim, claimFileOf } from '../../src/exec/docker/files/upload-claims.ts'
 import { listUploadSets } from '../../src/volumes/uploads/sets.ts'
 import { temporaryDir } from '../store/sample.ts'
 

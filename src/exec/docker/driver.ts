@@ -20,14 +20,10 @@ import { openListenerDir } from '../instances/listener.ts'
 import type { ServiceRecords } from '../service/records.ts'
 import type { CommandOptions } from '../service/running.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
-import type { Container } from './container.ts'
-import { isConfined } from './container-spec.ts'
-import type { EngineState } from './engine.ts'
-import type { ImageInfo } from './images/images.ts'
-import { containerIsolation } from './isolation.ts'
-import { ContainerLauncher, type LauncherOptions } from './launcher.ts'
-import { ListeningServices } from './service/listening.ts'
-import type { ContainerServices } from './service/services.ts'
+import type { Container } from './container/container.ts'
+import { isConfined } from './container/container-spec.ts'
+import { toStartError, waitForSocket } from './container/start.ts'
+import type { EngineState } from './daemon/engine.ts'
 import {
   canUseTmpfs,
   openSocketDirs,
@@ -35,12 +31,16 @@ import {
   type SocketDirs,
   sharesMountsWithListener,
   socketDirName,
-} from './socket-dirs.ts'
-import { toStartError, waitForSocket } from './start.ts'
+} from './files/socket-dirs.ts'
+import type { ImageInfo } from './images/images.ts'
+import { containerIsolation } from './isolation.ts'
+import { ContainerLauncher, type LauncherOptions } from './launcher.ts'
+import { containerCpuMs, containerMemoryBytes } from './resources/usage.ts'
+import { ListeningServices } from './service/listening.ts'
+import type { ContainerServices } from './service/services.ts'
 import { containerEnv } from './stdio/format-env.ts'
 import { startPerCallInstance, startPersistentInstance } from './stdio/instance.ts'
 import type { Survivors } from './survivors/survivors.ts'
-import { containerCpuMs, containerMemoryBytes } from './usage.ts'
 
 /** What the driver needs of images. */
 export interface ImageSource {

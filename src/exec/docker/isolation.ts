@@ -1,8 +1,8 @@
 import type { DockerConfig } from '../../config/docker.ts'
 import type { FnSpec, Isolation, IsolationMeasure } from '../driver.ts'
 import { openFilesMaxFor } from '../instances/open-files.ts'
-import { type ContainerLimits, isOldRoute } from './container-spec.ts'
-import type { EngineFacts } from './engine.ts'
+import { type ContainerLimits, isOldRoute } from './container/container-spec.ts'
+import type { EngineFacts } from './daemon/engine.ts'
 import { pidsLimitOf } from './service/limits.ts'
 
 export interface ContainerFacts {

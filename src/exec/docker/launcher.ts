@@ -8,8 +8,7 @@ import { stopTimeoutMsOf } from '../../model/settings/settings.ts'
 import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
 import { policyOf } from '../policy.ts'
-import { Container } from './container.ts'
-import { ContainerFiles } from './container-files.ts'
+import { Container } from './container/container.ts'
 import {
   type ContainerLimits,
   type ContainerPlan,
@@ -22,12 +21,14 @@ import {
   overrideDefaults,
   readableNameOf,
   type ServicePlan,
-} from './container-spec.ts'
-import { DockerError } from './engine.ts'
-import { isOperational, reachesDaemon } from './failures.ts'
-import { type Network, Networks } from './networks.ts'
+} from './container/container-spec.ts'
+import { DockerError } from './daemon/engine.ts'
+import { isOperational, reachesDaemon } from './daemon/failures.ts'
+import { ContainerFiles } from './files/container-files.ts'
+import { type Network, Networks } from './network/networks.ts'
 import { probeDaemon } from './own-containers.ts'
-import { userProcessesMaxOn } from './process-limit.ts'
+import { userProcessesMaxOn } from './resources/process-limit.ts'
+import { ContainerWeights, type Weight } from './resources/weights.ts'
 import { otherMountsOf } from './service/image-volumes.ts'
 import { withServiceLimits } from './service/limits.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
@@ -35,7 +36,6 @@ import { dataDirLabel, marksOf } from './survivors/data-dir-label.ts'
 import { type ServiceLabel, serviceLabelOf, withServiceLabel } from './survivors/label.ts'
 import { mountsVolume, type SurvivorDeps } from './survivors/survivor.ts'
 import { Survivors } from './survivors/survivors.ts'
-import { ContainerWeights, type Weight } from './weights.ts'
 
 export interface LauncherOptions extends SurvivorDeps {
   /** Distinguishes this node's containers from those of other nodes on the same daemon. */

@@ -2,9 +2,9 @@
 
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { ContainerLimits } from './container-spec.ts'
+import type { ContainerLimits } from './container/container-spec.ts'
+import { Engine } from './daemon/engine.ts'
 import { DockerDriver, type DockerDriverOptions } from './driver.ts'
-import { Engine } from './engine.ts'
 import type { AppCredentials } from './images/credentials.ts'
 import { Images } from './images/images.ts'
 import type { ImageFiles } from './images/stored.ts'

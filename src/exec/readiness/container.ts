@@ -1,6 +1,6 @@
 /** Waits until a service's container is ready, using the signs that only a container gives. */
 
-import type { Engine } from '../docker/engine.ts'
+import type { Engine } from '../docker/daemon/engine.ts'
 import type { Instance } from '../driver.ts'
 import { Health } from './health.ts'
 import { healthCheckOf, runHealthCommand } from './health-command.ts'

@@ -1,6 +1,6 @@
 /** Counts and ends the direct connections between the containers of one app on this node. */
 import { setImmediate } from 'node:timers/promises'
-import { containerPids } from '../../exec/docker/usage.ts'
+import { containerPids } from '../../exec/docker/resources/usage.ts'
 import { abortTcpSocket, listTcpSockets, type TcpSocket } from '../../linux/tcp-sockets.ts'
 import { isLasting } from '../open-table.ts'
 import type { AppContainer } from './app-paths.ts'

@@ -6,7 +6,7 @@ import {
   readClaim,
   type UploadClaim,
   writtenUploadsDirOf,
-} from '../../exec/docker/upload-claims.ts'
+} from '../../exec/docker/files/upload-claims.ts'
 
 /** The claimed files of one container. `mounts` omits the mounts that a volume has taken. */
 export interface UploadSet extends UploadClaim {

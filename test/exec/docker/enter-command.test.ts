@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { assert } from '../../../src/base/errors.ts'
 import { readConfig } from '../../../src/config/config.ts'
-import { Engine } from '../../../src/exec/docker/engine.ts'
+import { Engine } from '../../../src/exec/docker/daemon/engine.ts'
 import { EnteredCommand } from '../../../src/exec/docker/enter/command.ts'
 import { ExecOutput } from '../../../src/exec/docker/enter/output.ts'
 

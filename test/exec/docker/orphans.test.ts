@@ -3,7 +3,7 @@
 import { expect, test } from 'bun:test'
 import { cpSync, mkdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
-import { nodeLabel } from '../../../src/exec/docker/container-spec.ts'
+import { nodeLabel } from '../../../src/exec/docker/container/container-spec.ts'
 import {
   dataDirLabel,
   marksOf,

@@ -2,7 +2,10 @@
 import { expect, test } from 'bun:test'
 import { assert } from '../../../src/base/errors.ts'
 import { readConfig } from '../../../src/config/config.ts'
-import { type ContainerPlan, createOptions } from '../../../src/exec/docker/container-spec.ts'
+import {
+  type ContainerPlan,
+  createOptions,
+} from '../../../src/exec/docker/container/container-spec.ts'
 import {
   readServiceLabel,
   serviceLabelOf,

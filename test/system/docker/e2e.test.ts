@@ -5,7 +5,7 @@
 
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync } from 'node:fs'
-import { instanceLabel } from '../../../src/exec/docker/container-spec.ts'
+import { instanceLabel } from '../../../src/exec/docker/container/container-spec.ts'
 import { binary, type Deployed, Fnd, rssBytes } from '../../e2e/fnd.ts'
 import { StreamReceiver } from '../../logs/syslog/receiver.ts'
 import { randomFrom } from '../../random.ts'

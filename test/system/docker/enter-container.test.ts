@@ -1,7 +1,7 @@
 /** A command in a running container, with each daemon and each way to reach its processes. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
-import { Container } from '../../../src/exec/docker/container.ts'
+import { Container } from '../../../src/exec/docker/container/container.ts'
 import {
   type EnterOptions,
   ServiceContainer,

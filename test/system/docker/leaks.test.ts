@@ -1,7 +1,7 @@
 /** fnd, Docker and all apps share a real limit of 2 GiB, and one app leaks 20 MiB a second. */
 import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
-import { containerHeldBytes } from '../../../src/exec/docker/usage.ts'
+import { containerHeldBytes } from '../../../src/exec/docker/resources/usage.ts'
 import { sizedApp } from '../../deploy/sized-app.ts'
 import { respondsWith, Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'

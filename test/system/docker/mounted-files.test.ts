@@ -1,7 +1,7 @@
 /** The files, secret files, arguments and user that a project gives to an image. */
 import { expect, test } from 'bun:test'
 import { existsSync, readdirSync } from 'node:fs'
-import { fileRootsOf } from '../../../src/exec/docker/container-files.ts'
+import { fileRootsOf } from '../../../src/exec/docker/files/container-files.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'

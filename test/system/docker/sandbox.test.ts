@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import { readlinkSync } from 'node:fs'
 import type Docker from 'dockerode'
-import { instanceLabel, nodeLabel } from '../../../src/exec/docker/container-spec.ts'
+import { instanceLabel, nodeLabel } from '../../../src/exec/docker/container/container-spec.ts'
 import type { DockerRuntime } from '../../../src/exec/docker/open.ts'
 import type { Instance, StartSpec } from '../../../src/exec/driver.ts'
 import { CAP_NET_RAW } from '../../../src/linux/constants.ts'

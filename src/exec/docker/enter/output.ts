@@ -6,7 +6,7 @@
  */
 import type { Duplex } from 'node:stream'
 import type { OutputReceiver } from '../../process/child.ts'
-import { Frames } from '../frames.ts'
+import { Frames } from '../daemon/frames.ts'
 
 export type ProcessState = 'running' | 'exited' | 'unknown'
 type Piece = Parameters<OutputReceiver>

@@ -3,9 +3,9 @@ import type { Duplex } from 'node:stream'
 import type { ExecCreateOptions } from 'dockerode'
 import { FndError } from '../../../base/errors.ts'
 import { Serial } from '../../../base/serial.ts'
-import type { Container } from '../container.ts'
-import { DockerError, type Engine } from '../engine.ts'
-import { waitForExecPid } from '../exec.ts'
+import type { Container } from '../container/container.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
+import { waitForExecPid } from '../daemon/exec.ts'
 import { ExecOutput } from './output.ts'
 
 export interface Spawned {

@@ -5,7 +5,7 @@ import { FndError } from '../../../base/errors.ts'
 import { parseReference, repositoryOf } from '../../../model/images/reference.ts'
 import { layersSetting, ownImageDomain } from '../../../model/images/stored-image.ts'
 import { exposedPortsOf } from '../../../model/network/tunnel-ports.ts'
-import { DockerError, type Engine } from '../engine.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
 
 /** An image's `HEALTHCHECK`. A number is 0 where the image leaves it to the default. */
 export interface ImageHealthCheck {

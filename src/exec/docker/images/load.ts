@@ -1,5 +1,5 @@
 import type { Readable } from 'node:stream'
-import { DockerError, type Engine } from '../engine.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
 import { MessageLines, pullErrorOf } from './pull-progress.ts'
 
 /** Does what `docker load` does. Rejects like `Engine.request`. */

@@ -7,7 +7,7 @@ import type { Readable } from 'node:stream'
 import type Docker from 'dockerode'
 import { type ErrorCode, FndError } from '../../../base/errors.ts'
 import type { AuthConfig } from '../../../model/images/registry-auth.ts'
-import { DockerError, type Engine } from '../engine.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
 import { isPodman, plainText } from './inspect.ts'
 import {
   MessageLines,

@@ -1,7 +1,7 @@
 /** Finds the directory in which a daemon on this machine keeps its images. */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { EngineFacts } from '../engine.ts'
+import type { EngineFacts } from '../daemon/engine.ts'
 
 const systemSocket = '/run/containerd/containerd.sock'
 

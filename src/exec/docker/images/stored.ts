@@ -10,7 +10,7 @@ import type { Bundle } from '../../../store/bundles/bundles.ts'
 import type { SavedImage } from '../../../store/bundles/images/saved.ts'
 import { checkSpace } from '../../../store/bundles/trees/objects.ts'
 import { freeBytesMin, type Trees } from '../../../store/bundles/trees/trees.ts'
-import { DockerError, type Engine } from '../engine.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
 import { type FoundImage, findImage, plainText } from './inspect.ts'
 import { loadArchive } from './load.ts'
 

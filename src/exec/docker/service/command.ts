@@ -3,14 +3,14 @@ import type { Exit, MeasuredProcess } from '../../driver.ts'
 import type { OutputReceiver } from '../../process/child.ts'
 import type { CommandInput } from '../../process/stdio.ts'
 import type { RunningCommand } from '../../service/running.ts'
-import type { Container } from '../container.ts'
-import { stdinOf } from '../stdio/container-stdio.ts'
+import type { Container } from '../container/container.ts'
 import {
   containerCpuMs,
   containerHeldBytes,
   containerOutOfMemoryKills,
   containerPids,
-} from '../usage.ts'
+} from '../resources/usage.ts'
+import { stdinOf } from '../stdio/container-stdio.ts'
 
 export class ContainerCommand implements RunningCommand, MeasuredProcess {
   readonly child: RunningCommand['child']

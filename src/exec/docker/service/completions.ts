@@ -1,9 +1,9 @@
 /** Reports the containers that have done their work. The restart tracker decides what follows. */
 import { FndError } from '../../../base/errors.ts'
 import { hasFailed, type StartSpec } from '../../driver.ts'
-import type { Engine } from '../engine.ts'
+import { hasExitedUnasked } from '../container/own-exit.ts'
+import type { Engine } from '../daemon/engine.ts'
 import type { ImageInfo } from '../images/images.ts'
-import { hasExitedUnasked } from '../own-exit.ts'
 import type { Survivors } from '../survivors/survivors.ts'
 import type { ContainerCommand } from './command.ts'
 import { declaresNoPort, type ListeningServices } from './listening.ts'

@@ -4,7 +4,7 @@ import type { TcpAddress } from '../../../http/client/client.ts'
 import type { PortChoice } from '../../driver.ts'
 import { listeners, listeningPorts } from '../../process/sockets/listeners.ts'
 import { type Endpoint, otherPortAfterMs } from '../../service/endpoint.ts'
-import { containerPids } from '../usage.ts'
+import { containerPids } from '../resources/usage.ts'
 
 export interface ContainerPorts {
   /** Undefined if the container exited before fnd learnt its address. */

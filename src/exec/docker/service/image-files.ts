@@ -4,7 +4,7 @@ import { addAbortSignal, type Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { FndError } from '../../../base/errors.ts'
 import { readTar, type TarHeader } from '../../../base/streams/tar.ts'
-import { DockerError, type Engine } from '../engine.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
 import { type UserIds, userIdsOf } from './plan.ts'
 
 const tableBytesMax = 2 ** 20

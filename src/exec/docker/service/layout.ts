@@ -5,9 +5,9 @@ import { dirname, join, resolve } from 'node:path'
 import type { ContainerInspectInfo } from 'dockerode'
 import { isSystemError } from '../../../linux/errors.ts'
 import type { WritableDir } from '../../service/written.ts'
-import type { Container } from '../container.ts'
-import { isCopyOfFiles } from '../container-files.ts'
-import { DockerError, type Engine } from '../engine.ts'
+import type { Container } from '../container/container.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
+import { isCopyOfFiles } from '../files/container-files.ts'
 import type { AppliedLimits } from './limit-watch.ts'
 
 export interface Layout {

@@ -7,8 +7,8 @@ import {
   type ReachableLimit,
   reachedLimitNote,
 } from '../../../model/services/reached-limits.ts'
-import type { Container } from '../container.ts'
-import { refusedForksCounter } from '../usage.ts'
+import type { Container } from '../container/container.ts'
+import { refusedForksCounter } from '../resources/usage.ts'
 
 export type AppliedLimits = Pick<HostConfig, 'PidsLimit' | 'Ulimits'>
 

@@ -9,7 +9,7 @@ import {
 import type { ServiceSettings } from '../../../model/settings/settings.ts'
 import type { StartSpec } from '../../driver.ts'
 import { backgroundWaits } from '../../service/background.ts'
-import type { ServicePlan } from '../container-spec.ts'
+import type { ServicePlan } from '../container/container-spec.ts'
 import type { ImageInfo } from '../images/images.ts'
 
 export interface UserIds {

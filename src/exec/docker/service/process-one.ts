@@ -3,7 +3,7 @@
  * signal would end any other process at once. Without an init, each stop of such a program would
  * take its whole timeout, and then end with SIGKILL all the same.
  */
-import { readIfPresent } from '../usage.ts'
+import { readIfPresent } from '../resources/usage.ts'
 import { isShell, signalNumberOf } from './shell.ts'
 
 /** The signals that end a process by default, of those that images use as stop signals. */

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { posix } from 'node:path'
 import { isSystemError } from '../../../linux/errors.ts'
-import { containerPids } from '../usage.ts'
+import { containerPids } from '../resources/usage.ts'
 
 export interface ContainerProcess {
   readonly pid: number

@@ -12,7 +12,7 @@ import { basename, dirname, join } from 'node:path'
 import type { ContainerInspectInfo } from 'dockerode'
 import { readBootId } from '../../../linux/boot-id.ts'
 import { isSystemError } from '../../../linux/errors.ts'
-import { isInContainer } from '../usage.ts'
+import { isInContainer } from '../resources/usage.ts'
 import { volumePathPattern } from './survivor.ts'
 
 export const dataDirLabel = 'fnd.io/data-dir'

@@ -1,8 +1,8 @@
 /** Reads the output that the daemon has kept of a container. */
 
-import type { Engine } from '../engine.ts'
-import { isOperational } from '../failures.ts'
-import { Frames } from '../frames.ts'
+import type { Engine } from '../daemon/engine.ts'
+import { isOperational } from '../daemon/failures.ts'
+import { Frames } from '../daemon/frames.ts'
 
 export interface KeptLine {
   readonly timeMs: number

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import type { ContainerCreateOptions } from 'dockerode'
 import * as is from '../../../base/shape.ts'
 import { stopTimeoutMsOf } from '../../../model/settings/settings.ts'
-import { type ContainerPlan, createOptions, fnLabel } from '../container-spec.ts'
+import { type ContainerPlan, createOptions, fnLabel } from '../container/container-spec.ts'
 
 const labelName = 'fnd.io/service'
 

@@ -5,10 +5,10 @@
  */
 import type { ContainerInfo, ContainerInspectInfo } from 'dockerode'
 import { FndError } from '../../../base/errors.ts'
-import { Container } from '../container.ts'
-import { fnLabel, nodeLabel } from '../container-spec.ts'
-import type { Engine } from '../engine.ts'
-import { isOperational } from '../failures.ts'
+import { Container } from '../container/container.ts'
+import { fnLabel, nodeLabel } from '../container/container-spec.ts'
+import type { Engine } from '../daemon/engine.ts'
+import { isOperational } from '../daemon/failures.ts'
 import { dataDirLabel, marksOf, mountsVolumeOf, shareMark } from './data-dir-label.ts'
 import { inspectIfPresent, mountsVolume, stopSettingsOf } from './survivor.ts'
 

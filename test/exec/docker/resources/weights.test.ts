@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { ContainerWeights } from '../../../src/exec/docker/weights.ts'
+import { ContainerWeights } from '../../../../src/exec/docker/resources/weights.ts'
 
 function start(weights: ContainerWeights, appId: string) {
   const weight = weights.add(appId)

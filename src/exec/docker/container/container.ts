@@ -4,11 +4,16 @@
  */
 
 import type { Container as Handle } from 'dockerode'
-import { systemClock } from '../../base/time/clock.ts'
-import { resolvesWithin, withTimeout } from '../../base/time/wait.ts'
-import type { Exit } from '../driver.ts'
-import { signalName } from '../process/child.ts'
-import type { HeldFiles } from '../service/held-files.ts'
+import { systemClock } from '../../../base/time/clock.ts'
+import { resolvesWithin, withTimeout } from '../../../base/time/wait.ts'
+import type { Exit } from '../../driver.ts'
+import { signalName } from '../../process/child.ts'
+import type { HeldFiles } from '../../service/held-files.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
+import { isOperational, isUnavailable, reachesDaemon } from '../daemon/failures.ts'
+import { holdContainerFiles } from '../files/held-files.ts'
+import { isInContainer } from '../resources/usage.ts'
+import { findEffectiveSignal } from '../service/process-one.ts'
 import { CgroupFreezer } from './cgroup-freezer.ts'
 import type { ServicePlan } from './container-spec.ts'
 import {
@@ -17,13 +22,8 @@ import {
   type ExitCheck,
   type StreamOptions,
 } from './container-streams.ts'
-import { DockerError, type Engine } from './engine.ts'
-import { isOperational, isUnavailable, reachesDaemon } from './failures.ts'
 import { Freezer, type FreezerTarget } from './freezer.ts'
-import { holdContainerFiles } from './held-files.ts'
-import { findEffectiveSignal } from './service/process-one.ts'
 import { hasExitedOnHost, type ShellTarget, signalFromHost, stopBehindShell } from './signals.ts'
-import { isInContainer } from './usage.ts'
 
 export interface ContainerOptions extends StreamOptions {
   readonly engine: Engine

@@ -3,9 +3,9 @@ import { expect, test } from 'bun:test'
 import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { ContainerFiles, fileBindsOf } from '../../../src/exec/docker/container-files.ts'
-import type { StartSpec } from '../../../src/exec/driver.ts'
-import { moveSecretsToFiles } from '../../../src/exec/start/files.ts'
+import { ContainerFiles, fileBindsOf } from '../../../../src/exec/docker/files/container-files.ts'
+import type { StartSpec } from '../../../../src/exec/driver.ts'
+import { moveSecretsToFiles } from '../../../../src/exec/start/files.ts'
 
 const given = {
   image: 'db:1',

@@ -9,9 +9,9 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type Docker from 'dockerode'
-import { AssertionError, FndError } from '../../base/errors.ts'
-import type { DockerConfig, DockerHost } from '../../config/docker.ts'
-import { architectureOf, noDaemon } from '../../model/images/stored-image.ts'
+import { AssertionError, FndError } from '../../../base/errors.ts'
+import type { DockerConfig, DockerHost } from '../../../config/docker.ts'
+import { architectureOf, noDaemon } from '../../../model/images/stored-image.ts'
 import { negotiate } from './api-version.ts'
 
 /** An error response from the daemon, with its HTTP status. */

@@ -1,8 +1,8 @@
 /** The names that Docker's own DNS resolves for containers on a user-defined network. */
 
-import { nodeLabel } from './container-spec.ts'
-import type { Engine } from './engine.ts'
-import { isOperational } from './failures.ts'
+import { nodeLabel } from '../container/container-spec.ts'
+import type { Engine } from '../daemon/engine.ts'
+import { isOperational } from '../daemon/failures.ts'
 
 /**
  * Whether a container that is not fnd's has this name on one of the networks. Stopped containers

@@ -6,17 +6,22 @@
 
 import { existsSync } from 'node:fs'
 import type { ContainerInfo, ContainerInspectInfo } from 'dockerode'
-import { assert, FndError } from '../../base/errors.ts'
-import { SingleFlight } from '../../base/serial.ts'
-import type { DockerConfig } from '../../config/docker.ts'
-import { isSystemError } from '../../linux/errors.ts'
-import type { StartSpec } from '../driver.ts'
-import { instanceLabel, labelsOf } from './container-spec.ts'
-import { DockerError, type Engine } from './engine.ts'
+import { assert, FndError } from '../../../base/errors.ts'
+import { SingleFlight } from '../../../base/serial.ts'
+import type { DockerConfig } from '../../../config/docker.ts'
+import { isSystemError } from '../../../linux/errors.ts'
+import type { StartSpec } from '../../driver.ts'
+import { instanceLabel, labelsOf } from '../container/container-spec.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
+import { isOperational } from '../daemon/failures.ts'
+import { isSnap, snapAdvice, snapProblem } from '../daemon/snap.ts'
+import {
+  describeExit,
+  ensureOwnImage,
+  holderImage,
+  ownContainerOptions,
+} from '../own-containers.ts'
 import { openNetworkOf, waitForHolder } from './enter-network.ts'
-import { isOperational } from './failures.ts'
-import { describeExit, ensureOwnImage, holderImage, ownContainerOptions } from './own-containers.ts'
-import { isSnap, snapAdvice, snapProblem } from './snap.ts'
 
 export interface Network {
   /** Docker's NetworkMode. */

@@ -4,10 +4,10 @@
  */
 import { uptime } from 'node:os'
 import { text } from 'node:stream/consumers'
-import { tryParseJson } from '../../base/parse/json-text.ts'
-import { fieldsOf } from '../../base/shape.ts'
-import type { Engine } from './engine.ts'
-import { isOperational } from './failures.ts'
+import { tryParseJson } from '../../../base/parse/json-text.ts'
+import { fieldsOf } from '../../../base/shape.ts'
+import type { Engine } from '../daemon/engine.ts'
+import { isOperational } from '../daemon/failures.ts'
 
 /** The daemon may record an exit a moment after it has reported it. */
 const recordingMs = 250

@@ -1,14 +1,14 @@
 /** Pauses and resumes one container, also when the daemon leaves such a request unanswered. */
 
 import type { Container as Handle } from 'dockerode'
-import { FndError, ignoreOperational } from '../../base/errors.ts'
-import { every } from '../../base/faults.ts'
-import { Serial } from '../../base/serial.ts'
-import { systemClock } from '../../base/time/clock.ts'
-import { resolvesWithin } from '../../base/time/wait.ts'
+import { FndError, ignoreOperational } from '../../../base/errors.ts'
+import { every } from '../../../base/faults.ts'
+import { Serial } from '../../../base/serial.ts'
+import { systemClock } from '../../../base/time/clock.ts'
+import { resolvesWithin } from '../../../base/time/wait.ts'
+import { DockerError, type Engine, noResponseText } from '../daemon/engine.ts'
+import { isUnavailable } from '../daemon/failures.ts'
 import type { CgroupFreezer } from './cgroup-freezer.ts'
-import { DockerError, type Engine, noResponseText } from './engine.ts'
-import { isUnavailable } from './failures.ts'
 
 export interface FreezerTarget {
   readonly cgroup: Pick<CgroupFreezer, 'isThawed' | 'set'>

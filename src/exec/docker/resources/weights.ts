@@ -4,8 +4,8 @@
  * exact, but would escape the limits of a parent that the operator has set for the daemon.
  */
 
-import { every } from '../../base/faults.ts'
-import { systemClock } from '../../base/time/clock.ts'
+import { every } from '../../../base/faults.ts'
+import { systemClock } from '../../../base/time/clock.ts'
 
 export interface Weighted {
   readonly isActive: boolean

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { Freezer } from '../../../src/exec/docker/freezer.ts'
+import { Freezer } from '../../../../src/exec/docker/container/freezer.ts'
 
 test('a start that is queued behind a pause sees the container as paused', async () => {
   const response = Promise.withResolvers<void>()

@@ -18,7 +18,7 @@ import {
 } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { FndError } from '../../base/errors.ts'
+import { FndError } from '../../../base/errors.ts'
 import {
   CAP_SYS_ADMIN,
   MNT_DETACH,
@@ -26,11 +26,11 @@ import {
   MS_NOEXEC,
   MS_NOSUID,
   UMOUNT_NOFOLLOW,
-} from '../../linux/constants.ts'
-import { isSystemError } from '../../linux/errors.ts'
-import { mustSyscall, syscall } from '../../linux/syscall.ts'
-import { removeTree } from '../files/remove-tree.ts'
-import { readPrivileges } from '../process/namespaces/requirements.ts'
+} from '../../../linux/constants.ts'
+import { isSystemError } from '../../../linux/errors.ts'
+import { mustSyscall, syscall } from '../../../linux/syscall.ts'
+import { removeTree } from '../../files/remove-tree.ts'
+import { readPrivileges } from '../../process/namespaces/requirements.ts'
 
 /** The uid under which Fn runs functions in containers. */
 const fnUid = 1000

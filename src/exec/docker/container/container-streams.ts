@@ -7,11 +7,11 @@
 
 import type { Socket } from 'node:net'
 import type { Container as Handle } from 'dockerode'
-import type { OutputSink } from '../driver.ts'
+import type { OutputSink } from '../../driver.ts'
+import { isOperational } from '../daemon/failures.ts'
+import { Frames, terminalOutput } from '../daemon/frames.ts'
+import type { ContainerStdio } from '../stdio/container-stdio.ts'
 import type { ServicePlan } from './container-spec.ts'
-import { isOperational } from './failures.ts'
-import { Frames, terminalOutput } from './frames.ts'
-import type { ContainerStdio } from './stdio/container-stdio.ts'
 
 export interface StreamOptions {
   readonly instanceId: string

@@ -1,11 +1,11 @@
 /** Waits for a container to become ready, and explains why a start failed. */
-import { assert, FndError } from '../../base/errors.ts'
-import type { Exit } from '../driver.ts'
-import { findListener } from '../instances/listener.ts'
+import { assert, FndError } from '../../../base/errors.ts'
+import type { Exit } from '../../driver.ts'
+import { findListener } from '../../instances/listener.ts'
+import { DockerError, type Engine } from '../daemon/engine.ts'
+import { markerName } from '../files/socket-dirs.ts'
 import type { Container } from './container.ts'
 import { iofsTarget } from './container-spec.ts'
-import { DockerError, type Engine } from './engine.ts'
-import { markerName } from './socket-dirs.ts'
 
 export interface SocketWait {
   readonly engine: Engine

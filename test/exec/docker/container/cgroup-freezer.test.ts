@@ -2,7 +2,7 @@ import { expect, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
-import { CgroupFreezer } from '../../../src/exec/docker/cgroup-freezer.ts'
+import { CgroupFreezer } from '../../../../src/exec/docker/container/cgroup-freezer.ts'
 
 test('on cgroup v2, a container is frozen and thawed through cgroup.freeze', () => {
   const dir = mkdtempSync(join(tmpdir(), 'fnd-cgroup-'))

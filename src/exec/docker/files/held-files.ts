@@ -3,11 +3,11 @@
  * `/tmp`, which is the only writable directory of most containers.
  */
 import { readFileSync, readlinkSync } from 'node:fs'
-import { isSystemError } from '../../linux/errors.ts'
-import { isWithin } from '../../model/volumes/volume-settings.ts'
-import { HeldFiles, openDirectory } from '../service/held-files.ts'
-import type { WritableDir } from '../service/written.ts'
-import { isInContainer } from './usage.ts'
+import { isSystemError } from '../../../linux/errors.ts'
+import { isWithin } from '../../../model/volumes/volume-settings.ts'
+import { HeldFiles, openDirectory } from '../../service/held-files.ts'
+import type { WritableDir } from '../../service/written.ts'
+import { isInContainer } from '../resources/usage.ts'
 
 export interface RunningContainer {
   readonly id: string

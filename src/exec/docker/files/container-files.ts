@@ -17,19 +17,19 @@ import {
   writeFile,
 } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { FndError } from '../../base/errors.ts'
-import { fsyncDir, makeDir } from '../../base/files/fsync.ts'
-import { Serial } from '../../base/serial.ts'
-import { TMPFS_MAGIC } from '../../linux/constants.ts'
-import { isSystemError } from '../../linux/errors.ts'
+import { FndError } from '../../../base/errors.ts'
+import { fsyncDir, makeDir } from '../../../base/files/fsync.ts'
+import { Serial } from '../../../base/serial.ts'
+import { TMPFS_MAGIC } from '../../../linux/constants.ts'
+import { isSystemError } from '../../../linux/errors.ts'
 import {
   type FilePermissions,
   hostIdsOf,
   type Ids,
   permissionAt,
   permissionsWithin,
-} from '../../model/images/file-modes.ts'
-import type { FnSpec, StartSpec } from '../driver.ts'
+} from '../../../model/images/file-modes.ts'
+import type { FnSpec, StartSpec } from '../../driver.ts'
 import { addClaim, claimFileOf, writtenUploadsDirOf } from './upload-claims.ts'
 
 /** Each of the two roots has a subdirectory for each container. */

@@ -1,8 +1,8 @@
 /** Tests servers at a daemon's address: one that refuses to identify itself, and a web server. */
 import { afterAll, expect, test } from 'bun:test'
-import { FndError } from '../../../src/base/errors.ts'
-import { Collector, specOf } from '../../contract/driver.ts'
-import { openDockerDriver } from '../../system/docker/docker-driver.ts'
+import { FndError } from '../../../../src/base/errors.ts'
+import { Collector, specOf } from '../../../contract/driver.ts'
+import { openDockerDriver } from '../../../system/docker/docker-driver.ts'
 
 const proxy = Bun.serve({
   hostname: '127.0.0.1',

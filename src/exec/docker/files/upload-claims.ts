@@ -6,12 +6,12 @@
 
 import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { readTextIfExists, replaceFile } from '../../base/files/fsync.ts'
-import * as is from '../../base/shape.ts'
-import { bundlePathOf } from '../../model/images/mounted-files.ts'
-import { parseManifest } from '../../model/manifests/manifest.ts'
-import { isMountTarget } from '../../model/settings/container-setting-types.ts'
-import { statOf, unlessDamaged } from '../../store/bundles/compare.ts'
+import { readTextIfExists, replaceFile } from '../../../base/files/fsync.ts'
+import * as is from '../../../base/shape.ts'
+import { bundlePathOf } from '../../../model/images/mounted-files.ts'
+import { parseManifest } from '../../../model/manifests/manifest.ts'
+import { isMountTarget } from '../../../model/settings/container-setting-types.ts'
+import { statOf, unlessDamaged } from '../../../store/bundles/compare.ts'
 
 export type UploadClaim = is.Infer<typeof isUploadClaim>
 const isUploadClaim = is.object({

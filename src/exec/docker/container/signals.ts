@@ -1,9 +1,9 @@
 /** Gets a signal to a container: through its daemon, past a shell, or without the daemon. */
 import type { Container as Handle } from 'dockerode'
-import { isSystemError } from '../../linux/errors.ts'
-import { DockerError } from './engine.ts'
-import { findBehindShell, isRunning, signalNumberOf } from './service/shell.ts'
-import { isInContainer } from './usage.ts'
+import { isSystemError } from '../../../linux/errors.ts'
+import { DockerError } from '../daemon/engine.ts'
+import { isInContainer } from '../resources/usage.ts'
+import { findBehindShell, isRunning, signalNumberOf } from '../service/shell.ts'
 
 export interface LocalContainer {
   readonly id: string

@@ -1,5 +1,8 @@
 import { expect, test } from 'bun:test'
-import { listenInNetworkOf, waitForHolder } from '../../../src/exec/docker/enter-network.ts'
+import {
+  listenInNetworkOf,
+  waitForHolder,
+} from '../../../../src/exec/docker/network/enter-network.ts'
 
 test('a holder is accepted once its process has executed the program', async () => {
   await using holder = Bun.spawn(['bash', '-c', 'read; exec -a /hold cat'], { stdin: 'pipe' })

@@ -1,6 +1,6 @@
 /** Classifies the failures of requests to the Docker daemon. */
-import { FndError } from '../../base/errors.ts'
-import { reportFault } from '../../base/faults.ts'
+import { FndError } from '../../../base/errors.ts'
+import { reportFault } from '../../../base/faults.ts'
 import { DockerError } from './engine.ts'
 
 /** Whether the daemon refused or is unreachable, as opposed to a bug in fnd. */

@@ -1,6 +1,6 @@
 /** Reads the memory and CPU usage of a container from its cgroups, if it runs on this host. */
 import { readFileSync } from 'node:fs'
-import { isSystemError } from '../../linux/errors.ts'
+import { isSystemError } from '../../../linux/errors.ts'
 
 const root = '/sys/fs/cgroup'
 const anyContainerId = /[0-9a-f]{64}/

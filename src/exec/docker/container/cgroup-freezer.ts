@@ -1,8 +1,8 @@
 /** Freezes and thaws a container's cgroup without its daemon. Needs root on the same machine. */
 import { writeFileSync } from 'node:fs'
-import { isSystemError } from '../../linux/errors.ts'
+import { isSystemError } from '../../../linux/errors.ts'
+import { cgroupOf, isInContainer, readIfPresent } from '../resources/usage.ts'
 import type { LocalContainer } from './signals.ts'
-import { cgroupOf, isInContainer, readIfPresent } from './usage.ts'
 
 const versions = [
   { controller: 'freezer', file: 'freezer.state', frozen: 'FROZEN', thawed: 'THAWED' },

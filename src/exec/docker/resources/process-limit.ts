@@ -1,5 +1,5 @@
-import { processesHardMax } from '../host/host.ts'
-import type { EngineFacts } from './engine.ts'
+import { processesHardMax } from '../../host/host.ts'
+import type { EngineFacts } from '../daemon/engine.ts'
 
 /** Linux's default `pid_max`. */
 const processesMax = 32_768
