@@ -6,6 +6,7 @@ import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { systemClock } from '../../../src/base/time/clock.ts'
+import { reachablePorts } from '../../../src/exec/process/sockets/listeners.ts'
 import { Table } from '../../../src/linux/nftables/table.ts'
 import type { ContainerRole } from '../../../src/network/container-names.ts'
 import { addedNamesOf } from '../../../src/network/hosts-file.ts'
@@ -70,6 +71,13 @@ function startNode(role: ContainerRole, known: readonly ServiceName[] = names): 
 }
 
 const addresses = () => Object.fromEntries(addedNamesOf(readFileSync(hostsFile, 'utf8')))
+
+test("fnd's listeners for other services do not count as the container's ports", async () => {
+  const own = container.enter(reachablePorts)
+  startNode(web)
+  expect(await container.run('ss -Hltn src 247.1.1.1')).toContain('247.1.1.1:')
+  expect(container.enter(reachablePorts)).toEqual(own)
+})
 
 test("only a server's own name is on loopback, and no interface has the others", async () => {
   startNode(web)

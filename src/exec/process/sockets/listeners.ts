@@ -2,8 +2,12 @@
 import { closeSync, openSync, readdirSync, readlinkSync, readSync } from 'node:fs'
 
 const listenState = ' 0A '
-/** 127.x.x.x, the same as an IPv6 address, and ::1. Each word has the host's byte order. */
-const loopback = /^(?:(?:0{16}FFFF0000)?.{6}7F|0{24}01000000):/
+/**
+ * 127.x.x.x, the same as an IPv6 address, and ::1. Each word has the host's byte order. 247.x.x.x
+ * counts too, because in a container, fnd routes that range to loopback and listens there for the
+ * other services.
+ */
+const loopback = /^(?:(?:0{16}FFFF0000)?.{6}(?:7F|F7)|0{24}01000000):/
 
 /** Whether a socket listens on this port in the network namespace of the process. */
 export function isListening(pid: number, port: number): boolean {
