@@ -14,6 +14,8 @@ export function filesOfStep(command: Command): readonly FileRef[] {
     case 'fn.update':
     case 'fn.deploy':
       return filesOfBundles(storedHashesOf(command.patch))
+    case 'files.set':
+      return filesOfBundles(command.sources.map(({ bundle }) => bundle))
     case 'volume.change':
       if (command.change.do !== 'snapshot') return none
       return Object.keys(command.change.packs).map(hash => ({ kind: 'pack', hash }))

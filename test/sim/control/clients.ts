@@ -39,11 +39,14 @@ export class ControlClients {
   }
 
   /** Goes through the kinds of commands in an order in which most succeed. */
-  async sendSample({ state, keys }: Plane): Promise<void> {
+  async sendSample({ state, keys, replicator }: Plane): Promise<void> {
     const sample = samples[this.#samples++ % samples.length]
     assert(sample !== undefined, 'there are samples')
     const command =
       mapSealed(sample, value => keys.secrets.seal(plaintext, ownerOf(value))) ?? sample
+    // Only this node has these bundles, so the leader must copy them before it proposes.
+    for (const { bundle } of command.type === 'files.set' ? command.sources : [])
+      await replicator.kind.store(bundle, { bytes: 0, chunks: noChunks() })
     const rollout = { id: 'r', atMs: 1, fnIds: ['f'] }
     const hasRollout = command.type === 'secrets.update' && state.clusterVersion() >= rolloutsSince
     await state.propose(hasRollout ? { ...command, rollout } : command)
