@@ -9,6 +9,7 @@ import { Workspace } from '../test/deploy/workspace.ts'
 import { Fnd } from '../test/e2e/fnd.ts'
 import { deployService } from '../test/exec/service/setup.ts'
 import { type Fallback, fallbacks, outsideFolders, ownTests } from './release/fallbacks.ts'
+import { cannotRunCode } from './release/results.ts'
 import { prepareSystem } from './system-packages.ts'
 import { root } from './testing/command.ts'
 import type { Counts } from './testing/job.ts'
@@ -45,6 +46,10 @@ async function main(): Promise<Counts> {
   const [name = '', ...words] = process.argv.slice(2)
   const fallback = fallbacks[name]
   if (fallback === undefined) throw new Error(`Name one of: ${Object.keys(fallbacks).join(' ')}`)
+  if (!fallback.hasOwnTests && !hasSharedSuites) {
+    console.log(`${name} cannot run here: it has only cases of the optional suites`)
+    process.exit(cannotRunCode)
+  }
   const problem = await prepareSystem()
   if (problem !== undefined) throw new Error(problem)
   const standIn = writeStandIn(fallback)

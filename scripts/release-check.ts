@@ -1,7 +1,8 @@
 /**
- * `npm run release:check` runs the steps of release/steps.ts that have not passed yet, and prints
- * one table of all. `-- WORD...` instead runs those whose name contains a word, passed or not. It
- * exits with 0 only if every step has passed. Needs root and an idle machine.
+ * `npm run release:check` runs the steps of release/steps.ts that have not passed yet, one at a
+ * time, and prints one table of all. `-- WORD...` instead runs those whose name contains a word,
+ * passed or not. It exits with 0 only if every step that this machine can run has passed. Needs
+ * root and an idle machine.
  *
  * Results and logs are kept in dist/release-check for each version. They outlast later commits, so
  * that a small fix costs only the steps that it can affect.
@@ -13,7 +14,14 @@ import type { Figure } from '../bench/figures.ts'
 import { table } from '../bench/fnd.ts'
 import { version } from '../package.json' with { type: 'json' }
 import { allReleases, binaryOf } from '../test/system/upgrade/releases.ts'
-import { dueSteps, type Result, tableOf } from './release/results.ts'
+import {
+  dueSteps,
+  type Outcome,
+  outcomeOf,
+  type Result,
+  summaryOf,
+  tableOf,
+} from './release/results.ts'
 import { compare, compareWithTarget } from './release/slowdown.ts'
 import { type Step, steps } from './release/steps.ts'
 import { prepareSystem } from './system-packages.ts'
@@ -22,8 +30,6 @@ const root = join(import.meta.dir, '..')
 const runsPerBuild = 3
 /** Documents are left out, because no step depends on them. */
 const codePaths = ['.', ':!docs', ':!*.md']
-
-type Outcome = Pick<Result, 'hasPassed' | 'lines'>
 
 function fail(message: string): never {
   console.error(message)
@@ -51,11 +57,7 @@ async function runScript(command: string, log: string, env = {}): Promise<Outcom
   })
   const code = await child.exited
   closeSync(output)
-  if (code !== 0) return { hasPassed: false, lines: [`exit code ${code}; see ${log}`] }
-  const lines = readFileSync(log, 'utf8').trim().split('\n')
-  // The fault runs end with a summary and its details for each size of cluster.
-  const summaries = lines.filter(line => /^\d+ nodes(?!, seed)/.test(line))
-  return { hasPassed: true, lines: summaries.length > 0 ? summaries : lines.slice(-1) }
+  return outcomeOf(code, readFileSync(log, 'utf8'), log)
 }
 
 /** The builds take turns, so that a change of the machine's speed affects both. */
@@ -109,27 +111,15 @@ const results: Record<string, Result> = existsSync(resultsPath)
   ? JSON.parse(readFileSync(resultsPath, 'utf8'))
   : {}
 
-async function runInTurn(chosen: readonly Step[]): Promise<void> {
-  for (const step of chosen) {
-    console.log(`${step.name}: ${step.command}`)
-    const runs = (results[step.name]?.runs ?? 0) + 1
-    const startedMs = performance.now()
-    const outcome = await runStep(step, join(dir, `${step.name.replace('/', '-')}-${runs}`))
-    const minutes = Math.ceil((performance.now() - startedMs) / 60_000)
-    results[step.name] = { ...outcome, commit, runs, minutes }
-    writeFileSync(resultsPath, JSON.stringify(results, null, 2))
-  }
+for (const step of dueSteps(steps, results, words)) {
+  console.log(`${step.name}: ${step.command}`)
+  const runs = (results[step.name]?.runs ?? 0) + 1
+  const startedMs = performance.now()
+  const outcome = await runStep(step, join(dir, `${step.name.replace('/', '-')}-${runs}`))
+  const minutes = Math.ceil((performance.now() - startedMs) / 60_000)
+  results[step.name] = { ...outcome, commit, runs, minutes }
+  writeFileSync(resultsPath, JSON.stringify(results, null, 2))
 }
-
-const due = dueSteps(steps, results, words)
-await runInTurn(due.filter(({ isFirst }) => isFirst))
-const tests = due.filter(({ headlines, isFirst }) => headlines === undefined && !isFirst)
-await Promise.all([
-  runInTurn(tests.filter(({ isBackground }) => !isBackground)),
-  runInTurn(tests.filter(({ isBackground }) => isBackground)),
-])
-// The benchmarks need the whole machine.
-await runInTurn(due.filter(({ headlines }) => headlines !== undefined))
 
 console.log()
 table(tableOf(steps, results))
@@ -137,6 +127,6 @@ for (const earlier of new Set(Object.values(results).map(result => result.commit
   if (!(await hasCodeChangedSince(earlier))) continue
   console.log(`The code has changed since ${earlier}. Repeat the steps that this can affect.`)
 }
-const passed = steps.filter(({ name }) => results[name]?.hasPassed).length
-console.log(`\n${passed} of ${steps.length} steps have passed. The logs are in ${dir}.`)
-process.exit(passed === steps.length ? 0 : 1)
+const { hasPassed, text } = summaryOf(steps, results)
+console.log(`\n${text} The logs are in ${dir}.`)
+process.exit(hasPassed ? 0 : 1)

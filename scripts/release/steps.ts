@@ -1,4 +1,4 @@
-/** What a release must pass. A step's name selects it, and names its log. */
+/** What a release must pass, in order. A step's name selects it, and names its log. */
 import { faultNames as callFaultNames } from '../../test/system/chaos/calls/faults.ts'
 import { faultNames } from '../../test/system/chaos/nemesis.ts'
 import { hostChecks } from '../../test/system/hosts/checks.ts'
@@ -13,10 +13,6 @@ export interface Step {
   readonly headlines?: RegExp
   /** The headlines must meet their own targets instead, whatever the last release did. */
   readonly mustMeetTargets?: boolean
-  /** Keeps one core busy and starts no cluster, so it can run beside the fault runs. */
-  readonly isBackground?: boolean
-  /** Needs the whole machine, or builds the binary again, so it runs alone before the others. */
-  readonly isFirst?: boolean
 }
 
 /** Rounds go through the kinds of faults in turn, so this many meet each kind. */
@@ -28,16 +24,14 @@ function soak(name: string): Step {
 }
 
 export const steps: readonly Step[] = [
-  { name: 'ci/all', command: 'scripts/ci.ts --all --resume', isFirst: true },
+  { name: 'ci/all', command: 'scripts/ci.ts --all --resume' },
   ...Object.keys(hostChecks).map(name => ({
     name: `hosts/${name}`,
     command: `scripts/hosts.ts ${name}`,
-    isFirst: true,
   })),
   ...Object.keys(fallbacks).map(name => ({
     name: `fallbacks/${name}`,
     command: `scripts/fallbacks.ts ${name}`,
-    isFirst: true,
   })),
   { name: 'faults/writes', command: `scripts/chaos.ts ${everyFault}` },
   { name: 'faults/redis', command: `scripts/chaos.ts --redis ${everyFault}` },
@@ -59,10 +53,8 @@ export const steps: readonly Step[] = [
     name: `upgrade/${commit}`,
     command: `scripts/chaos.ts --rolling --nodes 3 --from ${commit}`,
   })),
-  ...[
-    ...['simulation', 'control', 'parsers', 'models'].map(soak),
-    { name: 'mutations', command: 'scripts/mutations.ts' },
-  ].map(step => ({ ...step, isBackground: true })),
+  ...['simulation', 'control', 'parsers', 'models'].map(soak),
+  { name: 'mutations', command: 'scripts/mutations.ts' },
   {
     name: 'bench/hot',
     command: 'bench/hot.ts --forms plain,fetch --loads get-32 --sides fnd,bun',

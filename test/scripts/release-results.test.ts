@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { dueSteps, tableOf } from '../../scripts/release/results.ts'
+import { dueSteps, outcomeOf, summaryOf, tableOf } from '../../scripts/release/results.ts'
 
 const steps = ['faults/redis', 'bench/redis', 'bench/hot'].map(name => ({ name, command: '' }))
 const results = {
@@ -23,4 +23,32 @@ test('the table shows the commit of each step', () => {
     ['bench/redis', 'FAILED', 'bbb', '2', '9', 'slower'],
     ['bench/hot', 'not run'],
   ])
+})
+
+test('a step that cannot run is shown with its reason, is tried again, and blocks nothing', () => {
+  const run = { commit: 'ccc', runs: 1, minutes: 1 }
+  const all = {
+    ...results,
+    'bench/redis': { ...run, ...outcomeOf(0, 'starting\ndone\n', 'a.log') },
+    'bench/hot': { ...run, ...outcomeOf(77, 'starting\nit needs Linux 6.7\n', 'b.log') },
+  }
+  expect(tableOf(steps, all).slice(-2)).toEqual([
+    ['bench/redis', 'passed', 'ccc', '1', '1', 'done'],
+    ['bench/hot', 'not run', 'ccc', '1', '1', 'it needs Linux 6.7'],
+  ])
+  expect(dueSteps(steps, all, []).map(({ name }) => name)).toEqual(['bench/hot'])
+  expect(summaryOf(steps, all)).toEqual({
+    hasPassed: true,
+    text: '2 of 3 steps have passed. This machine cannot run bench/hot.',
+  })
+})
+
+test('a step that has failed or was never tried blocks the release', () => {
+  const failed = { commit: 'ccc', runs: 1, minutes: 1, ...outcomeOf(1, 'lost a row', 'a.log') }
+  expect(failed.lines).toEqual(['exit code 1; see a.log'])
+  const passed = results['faults/redis']
+  const two = { 'faults/redis': passed, 'bench/redis': passed }
+  expect(summaryOf(steps, two).hasPassed).toBe(false)
+  expect(summaryOf(steps, { ...two, 'bench/hot': failed }).hasPassed).toBe(false)
+  expect(summaryOf(steps, { ...two, 'bench/hot': passed }).hasPassed).toBe(true)
 })

@@ -1,9 +1,11 @@
 /** The arm64 build under QEMU's user mode, in a cluster with this machine's own build. */
 import { expect } from 'bun:test'
+import { release } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { binary } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { CannotRunError } from '../cannot-run.ts'
 import { Machine } from '../service/machine.ts'
 import { runSteps } from '../story.ts'
 import { withArm64 } from './systems.ts'
@@ -27,6 +29,11 @@ FND_SPARE_WORKERS=0
 `
 
 export async function checkArm64(scratch: string): Promise<string> {
+  const [major = 0, minor = 0] = release()
+    .split('.')
+    .map(part => Number.parseInt(part, 10))
+  if (major < 6 || (major === 6 && minor < 7))
+    throw new CannotRunError(`it needs Linux 6.7, and this is ${release()}`)
   const build = join(scratch, 'fnd-arm64')
   const root = join(import.meta.dir, '../../..')
   await $`${process.execPath} build.ts --target linux-arm64 --outfile ${build}`.cwd(root)

@@ -1,6 +1,7 @@
 /** Installations of Debian, kept in /var/cache/fnd-tests. Each takes a few minutes at first. */
 import { mkdirSync } from 'node:fs'
 import { $ } from 'bun'
+import { CannotRunError } from '../cannot-run.ts'
 
 export interface Debian {
   /** Names the directory. Without `base`, it is also the release. */
@@ -70,6 +71,6 @@ export async function installDebian(
       .quiet()
       .nothrow()
   if (exitCode !== 0)
-    throw new Error(`installing ${name} failed:\n${stdout.subarray(-1000)}${stderr}`)
+    throw new CannotRunError(`installing ${name} failed\n${stdout.subarray(-1000)}${stderr}`)
   return target
 }
