@@ -19,13 +19,15 @@ import type { FnRoute } from '../store/state/state.ts'
 import { storeFinish } from './finishes.ts'
 import { FirstStarts } from './first-starts.ts'
 import { InstanceHistory } from './instance-history.ts'
-import { drainObstacle, type ServiceReport, safeModeObstacle } from './report.ts'
+import { drainObstacle, type ServiceReport, safeModeObstacle, unfitObstacle } from './report.ts'
 
 export interface LocalDeps {
   readonly cluster: ClusterParts & { readonly safeMode: { readonly isOn: boolean } }
   readonly exec: ExecParts
   /** The node that would get the next call. */
   readonly nextNodeOf: (route: FnRoute) => number | undefined
+  /** Whether this node lacks the Node or the daemon for it, while another one has that. */
+  readonly isUnfit: (route: FnRoute) => boolean
   readonly isDraining: () => boolean
 }
 
@@ -134,8 +136,9 @@ export class LocalServices {
   }
 
   #obstacleOf(route: FnRoute, spec: FnSpec): string | undefined {
-    const { cluster, exec } = this.#deps
+    const { cluster, exec, isUnfit } = this.#deps
     if (cluster.safeMode.isOn) return safeModeObstacle
+    if (isUnfit(route)) return unfitObstacle
     // A drained node still keeps a minimum of instances, and services with private ports.
     const needsKeeper =
       isKeptWarm(route.fn) && spec.instancesMin === 0 && !hasPrivatePorts(route.fn)

@@ -6,6 +6,7 @@ import { isProcessReport, isUnplacedProcess } from '../processes/reports.ts'
 
 export const safeModeObstacle = 'its node is in safe mode'
 export const drainObstacle = 'its node is drained'
+export const unfitObstacle = 'no node that is up has the Node or the Docker daemon that it needs'
 
 /** Consecutive failures of one kind, with the reason of the last. */
 export type Failures = is.Infer<typeof isFailures>

@@ -14,6 +14,7 @@ import {
   type InstanceReport,
   type ServiceReport,
   safeModeObstacle,
+  unfitObstacle,
 } from './report.ts'
 
 export interface Goal {
@@ -74,6 +75,7 @@ const unknown: Verdict = {
 const obstacleHints: Readonly<Record<string, string>> = {
   [safeModeObstacle]: 'see the warning safe-mode in: fnd status',
   [drainObstacle]: 'end the drain with fnd nodes undrain, or add a node; see: fnd nodes',
+  [unfitObstacle]: 'bring back the node that has it, or install it on another; see: fnd nodes',
 }
 const memoryHint = 'lower --memory, stop another service, or add a node; see: fnd nodes usage'
 
@@ -184,11 +186,15 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
   return { state: 'starting', reason: whyStarting(nodes, crashes), ageMs: startingMs }
 }
 
-/** Undefined if any node could start an instance. The reason of an active node comes first. */
+/**
+ * Undefined if any node could start an instance. The reason of an active node comes first, and that
+ * of a node which could never run the service comes last.
+ */
 function obstacleOf(nodes: Facts['nodes']): string | undefined {
   const obstacles = nodes.map(one => one.obstacle)
   if (obstacles.includes(undefined)) return undefined
-  return obstacles.find(one => one !== drainObstacle) ?? obstacles[0]
+  const ofFitting = obstacles.filter(one => one !== unfitObstacle)
+  return ofFitting.find(one => one !== drainObstacle) ?? ofFitting[0] ?? obstacles[0]
 }
 
 function whyStarting(nodes: Facts['nodes'], crashes: Failures | undefined): string {

@@ -3,7 +3,7 @@ import { FndError } from '../../src/base/errors.ts'
 import type { InstanceEvent } from '../../src/exec/observers.ts'
 import type { ProcessReport } from '../../src/processes/reports.ts'
 import { InstanceHistory } from '../../src/uptime/instance-history.ts'
-import { drainObstacle, safeModeObstacle } from '../../src/uptime/report.ts'
+import { drainObstacle, safeModeObstacle, unfitObstacle } from '../../src/uptime/report.ts'
 import { type Facts, type Goal, stateOf } from '../../src/uptime/state.ts'
 
 const web: Goal = { path: 'shop/web', type: 'web', count: 1 }
@@ -68,6 +68,15 @@ test('a drained node is an obstacle only if no other node can start the service'
   expect(verdict(drained, ended).state).toBe('starting')
   expect(verdict(drained, drained).hint).toContain('undrain')
   expect(verdict(drained, { ...ended, obstacle: 'no memory' }).reason).toBe('no memory')
+})
+
+test('a node that cannot run the service gives the reason only if no other reports', () => {
+  const ended = node(`${up(2)} stopping@5 gone@5`, 9)
+  const [unfit, drained] = [unfitObstacle, drainObstacle].map(obstacle => ({ ...ended, obstacle }))
+  const verdict = (...nodes: Facts['nodes']) => stateOf(web, { ...nothing, nodes })
+  expect(verdict(unfit, ended).state).toBe('starting')
+  expect(verdict(unfit, drained).reason).toBe(drainObstacle)
+  expect(verdict(unfit, unfit)).toMatchObject({ state: 'down', reason: unfitObstacle })
 })
 
 test('a service stays down while the next version is tried', () => {

@@ -176,6 +176,8 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
     processes,
     isDraining,
     nextNodeOf,
+    isUnfit: route =>
+      balancer.explain(route).seen.some(one => one.isLocal && one.exclusion === 'unfit'),
   })
   exec.instanceWatch.onEvent = event => {
     services.record(event)

@@ -7,7 +7,7 @@ import { binary } from '../../e2e/fnd.ts'
 import { deployService, tryService } from '../../exec/service/setup.ts'
 import { until } from '../../until.ts'
 
-test('trials and calls go to the node that fits', async () => {
+test('trials and calls go to the node that fits, and its loss is reported', async () => {
   await using cluster = await LocalCluster.prepare(3)
   const [without, old, fitting] = [cluster.node(0), cluster.node(1), cluster.node(2)]
   mkdirSync(join(old.dir, 'bin'))
@@ -25,11 +25,21 @@ test('trials and calls go to the node that fits', async () => {
   expect(none.message).toMatch(/needs Node 14 .*found: .*12\.0\.0/)
 
   const { fn, run } = await deployService(without, service, { settings })
-  for (const node of cluster.nodes) {
+  const expectCallOnNode = async node => {
     await until(async () => {
       const route = await (await node.request('GET', `/fnd/v1/fns/${fn.id}/route`)).text()
       return route.match(/no fitting version of Node/g)?.length === 2
     })
     expect(await run('typeof Bun', node)).toBe('undefined')
   }
+  for (const node of cluster.nodes) await expectCallOnNode(node)
+
+  const stateNow = async () => (await (await without.request('GET', '/fnd/v1/services')).json()).items[0]
+  await fitting.stop('SIGKILL')
+  await until(async () => (await stateNow()).state === 'down', 'the service is down')
+  expect((await stateNow()).reason).toStartWith('no node that is up has the Node')
+  await fitting.start()
+  await cluster.waitUntilHealthy()
+  await expectCallOnNode(without)
+  expect((await stateNow()).state).toBe('up')
 })
