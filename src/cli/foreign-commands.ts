@@ -85,6 +85,11 @@ const usageRows: readonly (readonly [command: RegExp, complaint: RegExp, pointer
     'name Compose files as arguments, as in: fnd deploy compose.yaml fnd.yaml',
   ],
   [/^(?:restart|stop|start|logs)$/, /^too many arguments/, 'name one service as <app>/<service>'],
+  [
+    /^volumes?$/,
+    /^too many arguments for 'list'/,
+    'it lists all volumes; for the snapshots of one: fnd volumes snapshots <app>/<service>',
+  ],
   [/^logs$/, /^unknown option '(?:-t|--tail)'/, 'follow with -f, or show the last lines with -n'],
   [
     /^schedules?$/,

@@ -135,6 +135,9 @@ async function settle(
   let ports: readonly number[] = []
   const isSettled = await wait.poll(async () => {
     ports = await openPortsOf(start, ports)
+    const closed = formerPorts.find(port => !ports.includes(port))
+    const ofPort = `port ${closed}, on which the instance before it listened`
+    spec.progress?.waitFor({ what: closed === undefined ? 'it to listen or to settle' : ofPort })
     return hasSettled({ formerPorts, isLikelyServer, hasHealthCommand, mustListen }, observe(ports))
   }, pollMs)
   await wait.checkAlive()

@@ -151,7 +151,6 @@ class ServiceStart {
         await health?.waitUntilPassed()
         break
       case 'wait-until-settled':
-        this.#spec.progress?.waitFor({ what: 'it to listen or to settle' })
         for (const port of (await settle?.()) ?? []) await this.#waitForPostgres(port)
     }
     return { passedWaits: this.#found.passedWaits + 1 }

@@ -34,7 +34,8 @@ test('trials and calls go to the node that fits, and its loss is reported', asyn
   }
   for (const node of cluster.nodes) await expectCallOnNode(node)
 
-  const stateNow = async () => (await (await without.request('GET', '/fnd/v1/services')).json()).items[0]
+  const stateNow = async () =>
+    (await (await without.request('GET', '/fnd/v1/services')).json()).items[0]
   await fitting.stop('SIGKILL')
   await until(async () => (await stateNow()).state === 'down', 'the service is down')
   expect((await stateNow()).reason).toStartWith('no node that is up has the Node')

@@ -202,8 +202,10 @@ test('a start that ends, or a new version that does not listen, fails the deploy
   expect(await deploy('ends', { api: { start: 'true' } })).toMatch(/^1 .*run_once/s)
   expect(await deploy('ends', { api: { config: { DELAY: '7' } } })).toStartWith('0 ')
   expect(await events('ends')).toContain('api ready')
-  const late = { config: { DELAY: '999' }, start_timeout: 6, stop_timeout: 1 }
+  const late = { config: { DELAY: '999' }, start_timeout: 12, stop_timeout: 1 }
   expect(await deploy('ends', { api: late })).toMatch(/^1 .*did not listen on port 80/s)
+  const log = (await work.run('logs ends/api')).stdout
+  expect(log).toContain('waiting for port 80, on which the instance before it listened')
 })
 
 test('a stack settles although a service exits until its sibling is up', async () => {
