@@ -145,7 +145,9 @@ test('a deploy that is interrupted leaves no function and no copy of the code', 
   const hang = () => new Promise<Response>(() => resolve())
   const witness = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: hang })
   writeFileSync(join(dir, 'slow.ts'), `await fetch('${witness.url}')\nexport default () => 1`)
-  await using child = spawnCli(['deploy', 'slow.ts', '--url', url], { cwd: dir, env })
+  // The next deploy of this app would mention the interrupted one, so no other test uses it.
+  const args = ['deploy', 'slow.ts', '--app', 'interrupted', '--url', url]
+  await using child = spawnCli(args, { cwd: dir, env })
   await isLoading
   child.kill('SIGINT')
   await child.exited

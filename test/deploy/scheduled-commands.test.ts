@@ -90,8 +90,10 @@ test('a failure is final, logged under its call, and reported until a success', 
     state: 'failed',
     attempts: [{ error: 'The command ended with exit code 3' }],
   })
-  const status = await work.ok('status')
-  expect(status).toContain('the last run of schedule digest of failing/web has failed')
+  // The failed runs of other tests are in the status too.
+  const warning = /the last run of schedule digest of failing\/web has failed.*/s
+  const [status = ''] = warning.exec(await work.ok('status')) ?? []
+  expect(status).toMatch(warning)
   const [, logs = '', again = ''] = /fnd (logs \w+);.*fnd (schedules run .+)/.exec(status) ?? []
   expect(await work.ok(logs)).toMatch(/job digest tea\n.*the command ended with exit code 3/s)
 
