@@ -351,16 +351,20 @@ function usage(text: string): never {
   process.exit(2)
 }
 
+function readFlags() {
+  const text = { type: 'string' } as const
+  const forTests = { 'command-version': text, 'scale-speed': text }
+  try {
+    return parseArgs({ options: { target: text, outfile: text, release: text, ...forTests } })
+      .values
+  } catch (error) {
+    const flags = '[--target NAME] [--outfile PATH | --release DIR]'
+    return usage(`${(error as Error).message}\nUsage: npm run build -- ${flags}`)
+  }
+}
+
 if (import.meta.main) {
-  const { values } = parseArgs({
-    options: {
-      target: { type: 'string' },
-      outfile: { type: 'string' },
-      release: { type: 'string' },
-      'command-version': { type: 'string' },
-      'scale-speed': { type: 'string' },
-    },
-  })
+  const values = readFlags()
   const host = thisMachine()
   const targets = targetsOn(host)
   const named = targets.find(({ name }) => name === values.target)

@@ -59,7 +59,8 @@ require('node:http').createServer((request, response) => {
 
 test('the projects of init deploy, and their export has no differences', async () => {
   const { ok, at, cwd } = project('new')
-  await ok('init function', at('a'))
+  const next = await ok('init function', at('a'))
+  expect(next).toContain('  fnd deploy\n  fnd call a/hello\n')
   await ok('init service', at('b'))
   await ok('init job', at('c'))
   // Enough to be hashed on several threads.

@@ -53,11 +53,16 @@ async function init(session: Session, name: string, dir: string): Promise<void> 
       : 'fnd dev          # run it here until Ctrl-C, and redeploy on save',
     'fnd deploy       # deploy it to your server',
     ...template.next,
-  ]
+  ].map(line => (process.platform === 'win32' ? withoutPosixSyntax(line) : line))
   const names = Object.keys(files)
   await session.print({ template: name, app, dir: resolve(dir), files: names }, () =>
     [`wrote the app ${app}: ${names.join(', ')}`, 'next:', ...next.map(line => `  ${line}`)].join(
       '\n',
     ),
   )
+}
+
+/** cmd.exe has no comments, and both shells of Windows would change the quotes of a JSON body. */
+function withoutPosixSyntax(command: string): string {
+  return command.startsWith('fnd ') ? command.replace(/ +# .*| -d '.*'/, '') : command
 }
