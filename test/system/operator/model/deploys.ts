@@ -167,6 +167,8 @@ function rollBackApp(model: Model): Outcome[] {
   const isFirst = record === undefined || record.before.services.web === undefined
   if (isFirst) return [{ model, codes: [1], kept: Object.keys(model.app.services) }]
   if (model.serial - record.serial >= keptCount - 1 || needsDroppedVersion(model, record)) return []
+  if (needsDeletedVersion(model, record))
+    return [{ model, codes: [1], kept: Object.keys(model.app.services), says: /no longer kept/ }]
   model.records.pop()
   model.serial += 1
   model.hasAttempt = false
@@ -183,6 +185,15 @@ function needsDroppedVersion({ app }: Model, { before }: DeployRecord): boolean 
   return Object.entries(before.services).some(([name, service]) => {
     const count = app.services[name]?.versions.length ?? 0
     return count - lastServedPositionOf(service) >= keptCount
+  })
+}
+
+/** Whether the deploy gave a service a new version, and that service has since been pruned. */
+function needsDeletedVersion({ app }: Model, { before, after }: DeployRecord): boolean {
+  return Object.entries(before.services).some(([name, former]) => {
+    const [deployed, now] = [after.services[name], app.services[name]]
+    if (deployed === undefined || now === undefined) return false
+    return deployed.versions.length !== former.versions.length && now.returns !== former.returns
   })
 }
 
@@ -205,7 +216,8 @@ function revert(app: App, { before, after }: Pick<DeployRecord, 'before' | 'afte
 
 function withoutHistory(service: Service): Service {
   const version = { ...versionOf(service, servingPositionOf(service)), previous: undefined }
-  return { versions: [version], current: 0, secret: service.secret, isStopped: service.isStopped }
+  const { secret, isStopped, returns = 0 } = service
+  return { versions: [version], current: 0, secret, isStopped, returns: returns + 1 }
 }
 
 function rollBackWeb(model: Model): Outcome[] {

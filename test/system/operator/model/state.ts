@@ -30,6 +30,8 @@ export interface Service {
   canary?: number | undefined
   secret: number
   isStopped: boolean
+  /** How often a rollback has brought it back, each time without its earlier versions. */
+  returns?: number
   /** What keeps serving after a failed rollout. */
   fallback?: { version: number; values: Values } | undefined
 }
