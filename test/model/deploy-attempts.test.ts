@@ -8,7 +8,7 @@ const attempt = { id: 'own', atMs: 1, author: 'ci' }
 function targetsOf(...all: Partial<DeployRecord>[]): number[] {
   const common = { atMs: 1, author: 'ci', versions: {}, changed: ['web'] }
   const records = all.map((one, at) => ({ ...common, id: `${at}`, number: at + 1, ...one }))
-  return rollbackTargetsOf(records.toReversed(), attempt, () => false).map(one => one.number)
+  return rollbackTargetsOf(records.toReversed(), attempt, () => 'served').map(one => one.number)
 }
 
 const selfUndone = (number: number): Partial<DeployRecord>[] => [

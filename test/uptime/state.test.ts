@@ -72,7 +72,8 @@ test('a drained node is an obstacle only if no other node can start the service'
 
 test('a node that cannot run the service gives the reason only if no other reports', () => {
   const ended = node(`${up(2)} stopping@5 gone@5`, 9)
-  const [unfit, drained] = [unfitObstacle, drainObstacle].map(obstacle => ({ ...ended, obstacle }))
+  const unfit = { ...ended, obstacle: unfitObstacle }
+  const drained = { ...ended, obstacle: drainObstacle }
   const verdict = (...nodes: Facts['nodes']) => stateOf(web, { ...nothing, nodes })
   expect(verdict(unfit, ended).state).toBe('starting')
   expect(verdict(unfit, drained).reason).toBe(drainObstacle)

@@ -14,8 +14,14 @@ export const attemptShape = {
   author: is.text,
 }
 
-/** Shows what the deploys after `record` found of it: whether one of its versions never served. */
-export type IsUnserved = (record: DeployRecord, later: readonly DeployRecord[]) => boolean
+/**
+ * What the deploys after `record` found of its versions. `unserved`: one never served, or the user
+ * has taken it back. `replaced`: the user has switched a service to a third version.
+ */
+export type FateOf = (
+  record: DeployRecord,
+  later: readonly DeployRecord[],
+) => 'served' | 'unserved' | 'replaced'
 
 /**
  * Returns `last` with the failed deploys right before it, newest first. Undoing `last` alone would
@@ -24,15 +30,18 @@ export type IsUnserved = (record: DeployRecord, later: readonly DeployRecord[]) 
 export function withFailedTries(
   records: readonly DeployRecord[],
   last: DeployRecord,
-  isUnserved: IsUnserved,
+  fateOf: FateOf,
 ): DeployRecord[] {
   const group = [last]
   for (const record of records.filter(one => one.number < last.number && isInEffect(one))) {
+    const fate = fateOf(record, group)
+    // Going back to before this deploy would bring back a version that the user has given up.
+    if (fate === 'replaced') break
     // A deploy that has stored everything and failed only its checks may have been repaired by
     // hand, and have served well since. It therefore goes only with a repeat that changed nothing.
     const isRepeat = (one: DeployRecord): boolean => one.changed.length === 0 && !one.isAttempt
     const isRepeated = record.hasFailed && (isRepeat(record) || group.every(isRepeat))
-    if (!(record.isAttempt || isRepeated || isUnserved(record, group))) break
+    if (!(record.isAttempt || isRepeated || fate === 'unserved')) break
     group.push(record)
   }
   return group
@@ -46,9 +55,9 @@ export function withFailedTries(
 export function rollbackTargetsOf(
   records: readonly DeployRecord[],
   attempt: DeployAttempt | undefined,
-  isUnserved: IsUnserved,
+  fateOf: FateOf,
 ): DeployRecord[] {
-  const groupOf = (last?: DeployRecord) => (last ? withFailedTries(records, last, isUnserved) : [])
+  const groupOf = (last?: DeployRecord) => (last ? withFailedTries(records, last, fateOf) : [])
   if (attempt === undefined)
     return groupOf(records[0]?.isAttempt ? records[0] : lastEffectiveOf(records))
   const newest = records.find(isInEffect)

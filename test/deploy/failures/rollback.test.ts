@@ -286,3 +286,17 @@ test('a failure is undone with its fix, although one service went back between',
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
 }, 60_000)
+
+test('a rollback does not bring back a version that the user gave up after a failure', async () => {
+  using shop = await deployedStack()
+  const web = async () => (await fetch(`${fnd.url}/t/${shop.app}/web/`)).text()
+  shop.user.write(stack(shop.app, 4))
+  await shop.user.ok('deploy')
+  await shop.fail(stack(shop.app, 5, true))
+  for (const _ of [1, 2]) await shop.user.ok(`rollback ${shop.app}/web`)
+  expect(await web()).toBe('web 3')
+  shop.user.write(stack(shop.app, 6))
+  await shop.user.ok('deploy')
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await web()).toBe('web 3')
+}, 60_000)

@@ -25,7 +25,7 @@ test('trials and calls go to the node that fits, and its loss is reported', asyn
   expect(none.message).toMatch(/needs Node 14 .*found: .*12\.0\.0/)
 
   const { fn, run } = await deployService(without, service, { settings })
-  const expectCallOnNode = async node => {
+  const expectCallOnNode = async (node: typeof without) => {
     await until(async () => {
       const route = await (await node.request('GET', `/fnd/v1/fns/${fn.id}/route`)).text()
       return route.match(/no fitting version of Node/g)?.length === 2
@@ -34,8 +34,7 @@ test('trials and calls go to the node that fits, and its loss is reported', asyn
   }
   for (const node of cluster.nodes) await expectCallOnNode(node)
 
-  const stateNow = async () =>
-    (await (await without.request('GET', '/fnd/v1/services')).json()).items[0]
+  const stateNow = async () => (await without.api('GET', '/fnd/v1/services')).items[0]
   await fitting.stop('SIGKILL')
   await until(async () => (await stateNow()).state === 'down', 'the service is down')
   expect((await stateNow()).reason).toStartWith('no node that is up has the Node')

@@ -3,6 +3,7 @@ import type { Deploy } from '../actions.ts'
 import {
   type App,
   type DeployRecord,
+  eitherOf,
   hasFailedRollout,
   lastServedPositionOf,
   type Model,
@@ -119,11 +120,13 @@ function isEffective({ before, after }: DeployRecord): boolean {
 function addRecord(model: Model, before: App, hasFailed: boolean): void {
   const { records } = model
   const record = { before, after: structuredClone(model.app), serial: ++model.serial, hasFailed }
-  const isMerged = (last: DeployRecord) => !hasFailed || isEffective(record) || !isEffective(last)
+  const isMerged = (last: DeployRecord) =>
+    !last.isReplaced && (!hasFailed || isEffective(record) || !isEffective(last))
   for (let last = records.at(-1); last?.hasFailed && isMerged(last); last = records.at(-1)) {
     records.pop()
-    if (isEffective(last))
-      Object.assign(record, { before: rewound(record.before, last), serial: last.serial })
+    if (!isEffective(last)) continue
+    const before = rewound(record.before, last)
+    Object.assign(record, { before, serial: last.serial, isMerged: true })
   }
   if (isEffective(record) || hasFailed) records.push(record)
   const versionsIn = (app: App) => app.services.web?.versions.length
@@ -159,7 +162,7 @@ export function rollBack(model: Model, target: 'app' | 'web'): Outcome[] {
   if (last === undefined || isEffective(last) || !followsFailure) return undo(model)
   const together = { ...structuredClone(model), hasAttempt: false }
   if (target === 'app') together.records.pop()
-  return [...undo(model), ...undo(together)]
+  return eitherOf([undo(model), undo(together)])
 }
 
 function rollBackApp(model: Model): Outcome[] {
@@ -230,9 +233,24 @@ function rollBackWeb(model: Model): Outcome[] {
   if (web.canary === undefined && versionOf(web).isRestored) return []
   const target = web.canary === undefined ? versionOf(web).previous : web.current
   if (target === undefined) return [{ model, codes: [1], kept: Object.keys(app.services) }]
+  const failed = web.canary === undefined ? findFailedChangeOfWeb(model) : undefined
+  if (failed !== undefined) {
+    failed.hasFailed = true
+    failed.isReplaced = target !== lastServedPositionOf(serviceOf(failed.before, 'web'))
+    // Only some of the merged deploys may have changed `web`.
+    if (failed.isReplaced && failed.isMerged) return []
+  }
   switchTo(app, web, target)
   app.files = versionOf(web).files
   return [{ model, codes: [0], kept: ['db'] }]
+}
+
+/** The last deploy that has changed anything, if it has failed and has given `web` a version. */
+function findFailedChangeOfWeb({ records }: Model): DeployRecord | undefined {
+  const last = records.findLast(isEffective)
+  if (last === undefined || !(last.hasFailed || last.wasInterrupted)) return undefined
+  const [former, deployed] = [last.before, last.after].map(app => app.services.web?.versions.length)
+  return former !== undefined && former !== deployed ? last : undefined
 }
 
 export function promote(model: Model): Outcome[] {

@@ -3,6 +3,7 @@ import type { Action, SingleAction } from '../actions.ts'
 import type { Target } from '../steps.ts'
 import { deploy, promote, rollBack, store } from './deploys.ts'
 import {
+  eitherOf,
   hasFailedRollout,
   type Model,
   type Outcome,
@@ -31,7 +32,7 @@ export function outcomesOf(model: Model, action: Action): Outcome[] {
 }
 
 function inOrder(model: Model, first: SingleAction, second: SingleAction): Outcome[] {
-  return outcomesOf(model, first).flatMap(earlier =>
+  const all = outcomesOf(model, first).map(earlier =>
     outcomesOf(earlier.model, second).map(later => ({
       model: later.model,
       codes: [...earlier.codes, ...later.codes],
@@ -39,6 +40,7 @@ function inOrder(model: Model, first: SingleAction, second: SingleAction): Outco
       kept: (earlier.kept ?? []).filter(name => later.kept?.includes(name)),
     })),
   )
+  return eitherOf(all)
 }
 
 /** The former release has known faults in the other actions. */

@@ -57,6 +57,10 @@ export interface DeployRecord {
   hasFailed: boolean
   /** Its command got a signal, so it counts as failed even if all its changes took effect. */
   wasInterrupted?: boolean
+  /** It includes failed deploys before it. */
+  isMerged?: boolean
+  /** `web` has gone further back than to before it, so it is not undone with a later deploy. */
+  isReplaced?: boolean
 }
 
 /** The acknowledged writes. */
@@ -97,6 +101,11 @@ export interface Outcome {
   replaced?: string[]
   kept?: string[]
   home?: { service: string; node: number }
+}
+
+/** If the result of one alternative is open, so that its list is empty, none can be ruled out. */
+export function eitherOf(alternatives: readonly Outcome[][]): Outcome[] {
+  return alternatives.some(one => one.length === 0) ? [] : alternatives.flat()
 }
 
 export function emptyModel(setup: Setup, oldNodes: number): Model {
