@@ -4,6 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { combineChanges, hasNewVersion } from '../../model/deploys/combine.ts'
 import type { DeployRecord, RecordedChange, RecordedFn } from '../../model/deploys/record.ts'
+import { nothingBeforeText } from '../../model/deploys/record-text.ts'
 import { type Reverted, revertValues } from '../../model/deploys/revert.ts'
 import { served } from '../../model/deploys/rollout.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
@@ -68,7 +69,7 @@ export class RollbackPlan {
     for (const change of changes.fns) this.#planFn(change)
     if ((after && !before) || (stored.length > 0 && this.#fns.size === 0))
       throw impossible(
-        `${app.name} had nothing to run before deploy ${deploys.at(-1)?.number}; ` +
+        `${app.name} ${nothingBeforeText} deploy ${deploys.at(-1)?.number}; ` +
           `to take it offline: fnd stop ${shellWord(app.name)}`,
       )
     for (const change of changes.triggers) this.#planTrigger(change)

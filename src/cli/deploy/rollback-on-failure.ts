@@ -5,6 +5,7 @@ import { findApp } from '../objects.ts'
 import { printable } from '../output/terminal-text.ts'
 import { Session } from '../session.ts'
 import { undoAlone } from './commands/app-history.ts'
+import { isFirstDeploy } from './first-deploy.ts'
 import type { DeployOptions } from './types.ts'
 
 export function checkRollbackOnFailure({ flags }: Session, options: DeployOptions): void {
@@ -38,7 +39,7 @@ export async function rollBackOwnDeploy(given: Session, name: string): Promise<b
       app && (await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }))
     const own = records?.items.find(one => one.is_own)
     if (app === undefined || own === undefined) terminal.note(unchangedText(name))
-    else if (own.number === 1) terminal.note(firstText(name))
+    else if (await isFirstDeploy(session, app.id, own)) terminal.note(firstText(name))
     else {
       terminal.note(await undoAlone(session, app, own.number))
       return own.app_changed || own.functions.some(({ changed }) => changed)

@@ -36,3 +36,6 @@ export function describeDeployState({
 export function describeDeployFiles({ files, profiles }: Described): string {
   return [...files, ...profiles.map(name => `--profile ${name}`)].join(' ')
 }
+
+/** In the refusal to undo an app's first deploy, which has no error code of its own. */
+export const nothingBeforeText = 'had nothing to run before'

@@ -270,6 +270,21 @@ test('--rollback-on-failure leaves what a first deploy has stored', async () => 
   expect(await (await fetch(`${fnd.url}/t/first/pay`)).text()).toBe('release 1')
 }, 60_000)
 
+test.each([
+  [' --rollback-on-failure', 'rolled back deploy 1 of', 'release 3'],
+  ['', 'to undo all that this deploy has stored', 'release 4'],
+])(
+  'the first deploy after a restore is not taken for that of a new app:%s',
+  async (flag, text, served) => {
+    using shop = await deployedStack()
+    await shop.user.ok(`backup ${shop.user.dir}/saved.tar`)
+    await shop.user.ok(`restore ${shop.user.dir}/saved.tar --app ${shop.app} --yes`)
+    expect(await shop.fail(stack(shop.app, 4, true), flag)).toContain(text)
+    expect(await shop.serves()).toBe(served)
+  },
+  60_000,
+)
+
 test('a deploy warns of a required secret that an unchanged function lacks', async () => {
   using shop = await deployedTwice()
   shop.user.write({ 'app.yaml': projectOf(shop.app, required) })

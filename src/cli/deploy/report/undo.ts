@@ -2,18 +2,20 @@ import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { findApp } from '../../objects.ts'
 import type { Session } from '../../session.ts'
+import { isFirstDeploy } from '../first-deploy.ts'
 
 /**
  * Tells how to undo all of a failed deploy, whose own error concerns only one service. The caller
  * must still hold the deploy lock.
  */
-export async function noteHowToUndo({ client, terminal }: Session, name: string): Promise<void> {
+export async function noteHowToUndo(session: Session, name: string): Promise<void> {
+  const { client, terminal } = session
   try {
     const app = client.deployId === undefined ? undefined : await findApp(client, name)
     if (app === undefined) return
     const { items } = await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id })
-    const own = items.find(one => one.is_own && one.number > 1)
-    if (own === undefined) return
+    const own = items.find(one => one.is_own)
+    if (own === undefined || (await isFirstDeploy(session, app.id, own))) return
     if (own.app_changed || own.functions.filter(({ changed }) => changed).length > 1)
       terminal.note(
         `to undo all that this deploy has stored: fnd rollback ${shellWord(`${name}/`)}`,
