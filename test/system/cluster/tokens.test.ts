@@ -87,8 +87,8 @@ test('every request of a token for one app works through a follower', async () =
     expect(status < 300 ? 200 : status, who).toBe(failures[line] ?? 200)
     const isCall = access.startsWith('invoke') || /\/(test|input)$/.test(line)
     // A request for certificates only hurries orders that fnd places anyway.
-    // The changes that are made under a lock have records of their own.
-    const isChange = !/^(GET|HEAD)|\/deploy-locks\/|\/certificates$/.test(line) && !isCall
+    // The changes that a deploy makes have records of their own, unlike its lock and its attempt.
+    const isChange = !/^(GET|HEAD)|\/deploy-(locks|attempt)|\/certificates$/.test(line) && !isCall
     expect((await newestId()) !== before, who).toBe(isChange)
     if (usesUp(line)) await seed('shop')
   }
