@@ -1,4 +1,6 @@
 import { expect, test } from 'bun:test'
+import { join } from 'node:path'
+import { $ } from 'bun'
 import lock from '../../package-lock.json' with { type: 'json' }
 import {
   bunOf,
@@ -73,4 +75,14 @@ test('a source file is recognised by its whole path, with either separator', () 
   expect('/home/a/fnd/src/runtime/source.ts').toMatch(pattern)
   expect('C:\\a\\fnd\\src\\runtime\\source.ts').toMatch(pattern)
   expect('/fnd/other-src/runtime/source.ts').not.toMatch(pattern)
+})
+
+test('a wrong flag of the build gets its name and the usage line, without a stack trace', async () => {
+  const build = join(import.meta.dir, '../../build.ts')
+  const { exitCode, stderr } = await $`${process.execPath} ${build} --targt x`.quiet().nothrow()
+  expect(exitCode).toBe(2)
+  expect(`${stderr}`.trim().split('\n')).toEqual([
+    expect.stringContaining('--targt'),
+    'Usage: npm run build -- [--target NAME] [--outfile PATH | --release DIR]',
+  ])
 })

@@ -17,6 +17,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { glibcMin } from '../../../src/store/disk/lmdb-addon.ts'
+import { Section } from '../manual/section.ts'
 
 const packaging = join(import.meta.dir, '../../../packaging')
 const script = readFileSync(join(packaging, 'install.sh'), 'utf8')
@@ -173,6 +174,19 @@ test('it downloads the compressed file, unless the machine has no gzip', async (
   expect((await install({})).text).toContain('getting fnd-1.2.3-linux-x64.gz\n')
   const tools = ['curl', 'sha256sum']
   expect((await install({ tools })).text).toContain('getting fnd-1.2.3-linux-x64\n')
+})
+
+test("the manual's lines for CI install fnd, and fail the job if the download fails", async () => {
+  writeFileSync(join(top, 'good/install.sh'), script)
+  const section = new Section('topics/deploys.md', 'Deploying from CI')
+  const lines = section.block('install.sh', { '/tmp/': './' })
+  // Most CI systems run a job's lines with `sh -e`, which does not see a failure inside a pipe.
+  const runJob = (folder: string) =>
+    install({ script: `set -e; RELEASE=${urlOf(folder)}\n${lines}`, tools: [...usual.tools, 'sh'] })
+  expect(await runJob('good')).toMatchObject({ code: 0, content: program('echo linux-x64') })
+  const { code, content } = await runJob('missing')
+  expect(code).not.toBe(0)
+  expect(content).toBe('old')
 })
 
 test('a script that breaks off does nothing', async () => {
