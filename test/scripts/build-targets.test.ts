@@ -77,7 +77,7 @@ test('a source file is recognised by its whole path, with either separator', () 
   expect('/fnd/other-src/runtime/source.ts').not.toMatch(pattern)
 })
 
-test('a wrong flag of the build gets its name and the usage line, without a stack trace', async () => {
+test('the build names a wrong flag and prints its usage, without a stack trace', async () => {
   const build = join(import.meta.dir, '../../build.ts')
   const { exitCode, stderr } = await $`${process.execPath} ${build} --targt x`.quiet().nothrow()
   expect(exitCode).toBe(2)
