@@ -56,15 +56,13 @@ function isSpecified({ app, workload }: Model, action: Deploy): boolean {
   return changesOnlyWeb && !web.isStopped && !hasFailedRollout(app)
 }
 
-/** A changed database goes first with the app's own settings, then the job, and then the rest. */
+/** A changed database goes first, then the job, and then the rest with what `--prune` removes. */
 function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   const { app } = model
   const isCompose = model.workload === 'compose'
   if (flaw === 'build' || flaw === 'secret') return { isDone: false, hasJob: false }
-  const former = structuredClone(app)
   app.port = source.port
   store(app, 'db', { release: source.db, files: 0, config: 0, isBroken: false })
-  if (flag === '--prune' && !Bun.deepEquals(former, app)) app.config = 0
 
   const { web } = app.services
   const isNewCode = web === undefined || web.versions.every(one => one.release !== source.web)
