@@ -32,13 +32,22 @@ export class RequestRollouts {
     const outcome = await state.propose(command)
     if (!outcome.ok) return outcome
     this.includeInCheck(resultIds)
-    if (fns.length === 0) return outcome
-    this.#id = command.rollout?.id ?? this.#id
+    if (fns.length > 0) this.#id = command.rollout?.id ?? this.#id
+    await this.follow(fns)
+    return outcome
+  }
+
+  /** Makes the request, or else its client, wait for the rollouts of these functions too. */
+  async follow(fns: readonly Fn[]): Promise<void> {
+    if (fns.length === 0) return
     for (const fn of fns) this.#fns.set(fn.id, fn)
-    if (prefers(this.#request, 'respond-async')) return outcome
+    if (prefers(this.#request, 'respond-async')) return
     holdConnection(this.#request)
     this.#state = await this.#service.waitFor([...this.#fns.keys()], this.#request.signal)
-    return outcome
+  }
+
+  isFollowing(fnId: string): boolean {
+    return this.#fns.has(fnId)
   }
 
   /** Has the client check the states of those of these functions that are services. */

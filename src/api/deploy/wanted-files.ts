@@ -52,7 +52,7 @@ export class WantedFilesControl {
   afterDeploy(adminRequest: AdminRequest, fns: readonly Fn[]): Promise<void> {
     const isLeftOut = (fn: Fn): boolean =>
       !runsOnce(fn) && !this.#hasRollout(fn.id) && fileSourcesOf(fn).length > 0
-    return this.#update(adminRequest, fns.filter(isLeftOut)).catch(explainAsStored)
+    return this.#update(adminRequest, fns.filter(isLeftOut), isLeftOut).catch(explainAsStored)
   }
 
   /**
@@ -81,15 +81,18 @@ export class WantedFilesControl {
 
   /** For the rollback of an app. */
   afterRollback(adminRequest: AdminRequest, appId: string): Promise<void> {
-    return this.#update(adminRequest, this.#fnsOf(appId)).catch(explainAsStored)
+    return this.#updateAll(adminRequest, this.#fnsOf(appId)).catch(explainAsStored)
   }
 
   /** For one service that has switched to another version: updates those that share its files. */
   afterSwitch(adminRequest: AdminRequest, fn: Fn): Promise<void> {
     const volumes = fileSourcesOf(fn).map(({ volume }) => volume)
     const isSharer = (other: Fn): boolean =>
-      other.id !== fn.id && fileSourcesOf(other).some(({ volume }) => volumes.includes(volume))
-    return this.afterDeploy(adminRequest, this.#fnsOf(fn.appId).filter(isSharer))
+      other.id !== fn.id &&
+      !runsOnce(other) &&
+      fileSourcesOf(other).some(({ volume }) => volumes.includes(volume))
+    const sharers = this.#fnsOf(fn.appId).filter(isSharer)
+    return this.#updateAll(adminRequest, sharers).catch(explainAsStored)
   }
 
   /** Gives the folders that these jobs mount the files of the deploy in `input`. */
@@ -138,7 +141,9 @@ export class WantedFilesControl {
     // A service that the deploy had yet to replace may have started with the new files meanwhile.
     const wasNext = (fn: Fn): boolean =>
       includesAll(wanted, fileSourcesOf(fn)) && !includesAll(before, fileSourcesOf(fn))
-    await this.#update(author, stored, (fn, differs) => differs && wasNext(fn))
+    const mayRestart = (fn: Fn, differs: boolean): boolean =>
+      differs && wasNext(fn) && !this.#hasRollout(fn.id)
+    await this.#update(author, stored, mayRestart)
     return wanted.length > 0 && !includesAll(wanted, before)
   }
 
@@ -159,17 +164,31 @@ export class WantedFilesControl {
     if (!outcome.ok) throw new FndError(outcome.code)
   }
 
+  /**
+   * Like `#update`, but includes the services that an earlier change is still restarting. Their new
+   * instances may already have read the files from before this request.
+   */
+  async #updateAll(adminRequest: AdminRequest, fns: readonly Fn[]): Promise<void> {
+    const { rollouts } = adminRequest
+    const isInEarlierRollout = ({ id }: Fn): boolean => {
+      const rollout = this.#cluster.store.routes.fnById(id)?.rollout
+      return rollout !== undefined && rollout.failure === undefined && !rollouts.isFollowing(id)
+    }
+    // A restart would begin a failed rollout again.
+    await this.#update(adminRequest, fns, fn => !this.#hasRollout(fn.id) || isInEarlierRollout(fn))
+    await rollouts.follow(this.#withWantedFiles(fns).filter(isInEarlierRollout))
+  }
+
   /** Applies the wanted files, and restarts those of `fns` whose files have changed as they ran. */
   async #update(
     author: Author,
     fns: readonly Fn[],
-    mayRestart: (fn: Fn, differs: boolean) => boolean = () => true,
+    mayRestart: (fn: Fn, differs: boolean) => boolean,
   ): Promise<void> {
     const changed = await this.#volumes.refreshFiles(this.#withWantedFiles(fns).map(({ id }) => id))
-    // A restart would also begin a failed rollout again.
     const outdated = fns
       .filter(fn => changed.some(one => one.fnId === fn.id && mayRestart(fn, one.differs)))
-      .filter(fn => !runsOnce(fn) && !this.#hasRollout(fn.id))
+      .filter(fn => !runsOnce(fn))
     if (outdated.length === 0) return
     await author.restart(outdated, this.#cluster.clock.nowMs())
     for (const { appId, name } of outdated) {

@@ -110,6 +110,29 @@ test("an app's rollback has the same files with or without that of a stopped ser
   await stack.ok('stop paused')
 })
 
+test.each(['single/web', 'whole'])('rollback %s includes a restarting service', async path => {
+  const [app = ''] = path.split('/')
+  using stack = new SharedFolderStack(fnd, app)
+  // The worker reads the page at once, but does not listen for as long as `/data/slow` exists.
+  const start =
+    'cat /site/page > /tmp/loaded; cp /tmp/loaded /data/loaded; ' +
+    'while [ -e /data/slow ]; do sleep 0.1; done; exec httpd -f -p 8080 -h /www'
+  const worker = { ...sharingServices.worker, command: ['sh', '-c', start] }
+  await stack.release('one', {}, { worker })
+  await stack.release('two', {}, { worker })
+  await stack.sh('web', 'touch /data/slow; rm /data/loaded')
+  await stack.ok(`restart ${app}/worker --yes --no-wait`)
+  const hasLoaded = (page: string) => async () =>
+    (await stack.sh('web', 'cat /data/loaded').catch(String)) === page
+  await until(hasLoaded('two'), 'the worker restarts', 120_000)
+  const rollback = stack.ok(`rollback ${path} --yes`)
+  await until(hasLoaded('one'), 'the worker restarts with the former files', 120_000)
+  await stack.sh('web', 'rm /data/slow')
+  await rollback
+  expect(await stack.pages()).toBe('one one one')
+  await stack.ok(`stop ${app}`)
+})
+
 test('a job keeps its files during a restart, and an interruption takes them back', async () => {
   using stack = new SharedFolderStack(fnd, 'wiki')
   await stack.release('one')
