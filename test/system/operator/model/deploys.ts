@@ -28,7 +28,8 @@ export function deploy(model: Model, action: Deploy): Outcome[] {
     revert(model.app, { before, after: structuredClone(model.app) })
     model.serial += 1
   }
-  addRecord(model, isUndone ? structuredClone(model.app) : before, !isDone)
+  const outdated = hasJob ? outdatedByJob(model, action) : []
+  addRecord(model, isUndone ? structuredClone(model.app) : before, !isDone, outdated)
   const record = model.records.at(-1)
   if (record !== undefined && action.interrupt !== undefined) record.wasInterrupted = true
   return [
@@ -39,6 +40,13 @@ export function deploy(model: Model, action: Deploy): Outcome[] {
       kept: !isUndone && hasSameDatabase(before, model.app) ? ['db'] : [],
     },
   ]
+}
+
+/** The services that may have loaded other files than the folder has after this deploy's job. */
+function outdatedByJob({ app, workload, leftOver }: Model, { source }: Deploy): string[] {
+  if (workload !== 'compose') return []
+  const sharers = Object.keys(app.services).filter(name => name !== 'db')
+  return source.files === app.files ? sharers.filter(name => name === leftOver) : sharers
 }
 
 function isSpecified({ app, workload }: Model, action: Deploy): boolean {
@@ -115,13 +123,15 @@ function isEffective({ before, after }: DeployRecord): boolean {
 }
 
 /** Failed deploys are merged with the next that stores something or succeeds. */
-function addRecord(model: Model, before: App, hasFailed: boolean): void {
+function addRecord(model: Model, before: App, hasFailed: boolean, outdated: string[]): void {
   const { records } = model
-  const record = { before, after: structuredClone(model.app), serial: ++model.serial, hasFailed }
+  const after = structuredClone(model.app)
+  const record = { before, after, serial: ++model.serial, hasFailed, outdated }
   const isMerged = (last: DeployRecord) =>
     !last.isReplaced && (!hasFailed || isEffective(record) || !isEffective(last))
   for (let last = records.at(-1); last?.hasFailed && isMerged(last); last = records.at(-1)) {
     records.pop()
+    record.outdated = [...new Set([...record.outdated, ...last.outdated])]
     if (!isEffective(last)) continue
     const before = rewound(record.before, last)
     Object.assign(record, { before, serial: last.serial, isMerged: true })
@@ -175,7 +185,8 @@ function rollBackApp(model: Model): Outcome[] {
   model.hasAttempt = false
   const former = structuredClone(model.app)
   if (!isEffective(record)) {
-    return [{ model, codes: [0], kept: Object.keys(former.services), says: /nothing/ }]
+    const kept = Object.keys(former.services).filter(name => !record.outdated.includes(name))
+    return [{ model, codes: [0], kept, says: /nothing/ }]
   }
   revert(model.app, record)
   const kept = hasSameDatabase(former, model.app) ? ['db'] : []

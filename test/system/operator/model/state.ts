@@ -55,6 +55,8 @@ export interface DeployRecord {
   serial: number
   /** The next deploy is its repeat, and one rollback undoes both. */
   hasFailed: boolean
+  /** Its rollback may restart these services even if it has stored nothing. */
+  outdated: string[]
   /** Its command got a signal, so it counts as failed even if all its changes took effect. */
   wasInterrupted?: boolean
   /** It includes failed deploys before it. */
