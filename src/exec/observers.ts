@@ -95,7 +95,8 @@ export type InstanceEvent = {
       readonly portChoice?: PortChoice | undefined
     }
   | { readonly kind: 'waiting'; readonly request: string }
-  | { readonly kind: 'start-failed'; readonly error: FndError }
+  /** `isCancelled`: fnd has stopped the instance, so the error says nothing about its version. */
+  | { readonly kind: 'start-failed'; readonly error: FndError; readonly isCancelled?: boolean }
   /** See `CheckOwner.reportOutage`. */
   | { readonly kind: 'outage'; readonly reason: string | undefined }
   | { readonly kind: 'paused' }

@@ -16,6 +16,7 @@ export class InstanceWatch implements InstanceObserver {
   /** A service has responded to the request that checks its start. */
   onFirstResponse: ((spec: FnSpec, status: number) => void) | undefined
   onEvent: ((event: InstanceEvent) => void) | undefined
+  /** Not called for a start that fnd has cancelled. */
   onStartFailed: ((spec: FnSpec, error: FndError) => void) | undefined
 
   constructor(output: CallOutput, log: Logger) {
@@ -52,7 +53,7 @@ export class InstanceWatch implements InstanceObserver {
         this.startFailuresTotal += 1
         this.#stopping.delete(instanceId)
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
-        this.onStartFailed?.(spec, event.error)
+        if (!event.isCancelled) this.onStartFailed?.(spec, event.error)
         return
       case 'outage':
         if (event.reason === undefined) this.#log.info(about, 'instance responds again')

@@ -113,7 +113,10 @@ export class StartResults {
   record(event: InstanceEvent): void {
     const { fnId, key } = event.spec
     const isTried = policyOf(event.spec, 'trial').trial !== 'none'
-    if (isTried || this.#cluster.store.routes.fnById(fnId) === undefined) return
+    const route = this.#cluster.store.routes.fnById(fnId)
+    if (isTried || route === undefined) return
+    // A rollout repeats a start that fnd has cancelled.
+    if (event.kind === 'start-failed' && event.isCancelled && route.rollout !== undefined) return
     const last = this.#last.get(fnId) ?? {}
     const ended = { key, atMs: performance.now() }
     if (event.kind === 'ready')

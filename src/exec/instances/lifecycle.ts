@@ -117,7 +117,7 @@ export class InstanceLifecycle {
       running.client?.close()
       memory?.[Symbol.dispose]()
       if (this.#tryFinish(running)) return
-      this.#emit(running, { kind: 'start-failed', error: started })
+      this.#emit(running, { kind: 'start-failed', error: started, isCancelled: isAborted })
       return this.#owner.changePool(() => {
         if (isAborted) this.#pool.gone(id, nowMs)
         else this.#pool.failed(id, started.code, started.detail, nowMs)

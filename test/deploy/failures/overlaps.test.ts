@@ -90,3 +90,19 @@ test('a deploy that has waited notices that another file has taken its name', as
   expect(second).toMatch(/^1 .*was deployed from a\/pay.js/s)
   expect(await work.get('/t/named/pay')).toBe('a')
 })
+
+test('a rollout repeats a start that another command has cancelled', async () => {
+  using gate = new Gate()
+  using work = new Workspace(fnd, { ...gate.files('one'), 'note.txt': 'note' })
+  await work.ok('deploy web --app copied --name web --volume data')
+  const first = await work.get('/t/copied/web/id')
+  gate.close()
+  const restart = work.start('restart copied/web --yes')
+  await until(() => gate.waits > 0, 'the new instance starts', 60_000)
+  // A copy into the volume stops all that uses it.
+  await work.ok('volumes cp note.txt copied/web:data/note.txt')
+  gate.isOpen = true
+  expect(await restart.ended).toStartWith('0 ')
+  expect(await work.get('/t/copied/web')).toBe('one - -')
+  expect(await work.get('/t/copied/web/id')).not.toBe(first)
+})
