@@ -13,7 +13,8 @@ export async function wasKilledForMemory(pid: number, sinceMs: number): Promise<
 }
 
 function readDevice(sinceMs: number): string[] | undefined {
-  const sinceUs = (uptime() * 1000 - (Date.now() - sinceMs)) * 1000
+  // Bun rounds the uptime up to a whole second, which would hide a kill right after the start.
+  const sinceUs = ((uptime() - 1) * 1000 - (Date.now() - sinceMs)) * 1000
   const lines: string[] = []
   const buffer = Buffer.allocUnsafe(8192)
   using opened = new DisposableStack()
