@@ -33,10 +33,11 @@ export async function sendChange<Key extends RouteKey>(
   const { headers } = response
   const path = headers.get('fnd-rollout-path')
   const id = headers.get('fnd-rollout-id') ?? undefined
+  const fnId = 'fn_id' in input ? String(input.fn_id) : undefined
   return {
     response,
     changed: headers.get('fnd-changed-fns')?.split(',') ?? [],
-    rollouts: path?.startsWith('/fnd/v1/') ? { path, id, sentMs } : undefined,
+    rollouts: path?.startsWith('/fnd/v1/') ? { path, id, sentMs, fnId } : undefined,
   }
 }
 

@@ -19,10 +19,18 @@ export interface StartedRollouts {
   readonly sentMs: number
   /** A later step of the same command may repair the app's earlier failures. */
   readonly isPartial?: boolean
+  /** Set if the change is to one function. Its path may still list the whole app. */
+  readonly fnId?: string | undefined
+}
+
+interface FailedRollout extends RolloutStatus {
+  readonly isSuperseded: boolean
+  /** False if it had already failed when the wait began. */
+  readonly wasAwaited: boolean
 }
 
 export interface EndedRollouts {
-  readonly failed: readonly (RolloutStatus & { readonly isSuperseded: boolean })[]
+  readonly failed: readonly FailedRollout[]
   /** The 5xx responses of instances that have started since the change. */
   readonly rootErrors: readonly RootError[]
 }
@@ -54,9 +62,15 @@ export async function followRollouts(
     .map(({ app, fn, status }) => rootWarning(`${app}/${fn}`, status))
   // Several nodes may report the same.
   for (const warning of new Set(warnings)) terminal.note(warning)
-  throwIfFailed(
-    failed.filter(one => !started.isPartial || one.isSuperseded || one.id === started.id),
-  )
+  throwIfFailed(failed.filter(one => failsChange(one, started)))
+}
+
+/** The list of an app also has the rollouts that have failed after other changes. */
+function failsChange(rollout: FailedRollout, { id, isPartial, fnId }: StartedRollouts): boolean {
+  if (rollout.isSuperseded || rollout.id === id) return true
+  if (isPartial) return false
+  // A service that an earlier change is restarting may fail on the files that this one has set.
+  return fnId === undefined || rollout.fn_id === fnId || rollout.wasAwaited
 }
 
 /** Shows the progress until the rollouts have ended. */
@@ -70,6 +84,7 @@ export async function waitForRollouts(
   const own = new Set<string>()
   const isSuperseded = (one: RolloutStatus) =>
     own.has(one.fn_id) && typeof one.id === 'string' && one.id !== id
+  const awaited = new Set<string>()
   let items: readonly RolloutStatus[] = []
   using _ = terminal.interrupts.explain(() => interruptionOf(items))
   for (;;) {
@@ -80,6 +95,7 @@ export async function waitForRollouts(
     const open = items.filter(
       ({ state }) => state === 'running' || (state === 'warming' && flags.check !== false),
     )
+    for (const one of open) awaited.add(one.fn_id)
     const passedMs = performance.now() - startedMs
     const lines = open.flatMap(one => (one.has_pause || passedMs >= quietMs ? progressOf(one) : []))
     lines.push(...items.filter(isSuperseded).map(supersededNote))
@@ -88,7 +104,11 @@ export async function waitForRollouts(
     if (open.length === 0) {
       const failed = items.filter(one => one.failure !== undefined)
       return {
-        failed: failed.map(one => ({ ...one, isSuperseded: isSuperseded(one) })),
+        failed: failed.map(one => ({
+          ...one,
+          isSuperseded: isSuperseded(one),
+          wasAwaited: awaited.has(one.fn_id),
+        })),
         rootErrors: (list.root_errors ?? []).filter(
           one => one.age_ms <= performance.now() - sentMs,
         ),
@@ -258,7 +278,7 @@ export function progressOf({
   return `${app}/${fn}: starting new instances while the old ones serve${where}`
 }
 
-function throwIfFailed(all: EndedRollouts['failed']): void {
+function throwIfFailed(all: readonly FailedRollout[]): void {
   const skipped = all.filter(one => one.failure?.is_skipped)
   const failed = all.filter(one => !skipped.includes(one))
   const [first] = [...failed, ...skipped]

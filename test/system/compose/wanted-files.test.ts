@@ -110,16 +110,22 @@ test("an app's rollback has the same files with or without that of a stopped ser
   await stack.ok('stop paused')
 })
 
+/** It reads the page at once, waits while `/data/slow` exists, and fails if `/data/broken` does. */
+const slowWorker = {
+  ...sharingServices.worker,
+  command: [
+    'sh',
+    '-c',
+    'cat /site/page > /tmp/loaded; cp /tmp/loaded /data/loaded; ' +
+      'while [ -e /data/slow ]; do sleep 0.1; done; [ ! -e /data/broken ] && ' +
+      'exec httpd -f -p 8080 -h /www',
+  ],
+}
+
 test.each(['single/web', 'whole'])('rollback %s includes a restarting service', async path => {
   const [app = ''] = path.split('/')
   using stack = new SharedFolderStack(fnd, app)
-  // The worker reads the page at once, but does not listen for as long as `/data/slow` exists.
-  const start =
-    'cat /site/page > /tmp/loaded; cp /tmp/loaded /data/loaded; ' +
-    'while [ -e /data/slow ]; do sleep 0.1; done; exec httpd -f -p 8080 -h /www'
-  const worker = { ...sharingServices.worker, command: ['sh', '-c', start] }
-  await stack.release('one', {}, { worker })
-  await stack.release('two', {}, { worker })
+  for (const page of ['one', 'two']) await stack.release(page, {}, { worker: slowWorker })
   await stack.sh('web', 'touch /data/slow; rm /data/loaded')
   await stack.ok(`restart ${app}/worker --yes --no-wait`)
   const hasLoaded = (page: string) => async () =>
@@ -131,6 +137,38 @@ test.each(['single/web', 'whole'])('rollback %s includes a restarting service', 
   await rollback
   expect(await stack.pages()).toBe('one one one')
   await stack.ok(`stop ${app}`)
+})
+
+test.each([
+  ['patient', 'rm /data/slow', /^0 /],
+  ['failing', 'mv /data/slow /data/broken', /^1 .*failing\/worker does not start/s],
+])('rollback %s/web waits for a restart with the same files', async (app, line, result) => {
+  using stack = new SharedFolderStack(fnd, app)
+  const services = { worker: slowWorker }
+  await stack.release('one', {}, services)
+  const web = { ...sharingServices.web, environment: { COLOR: 'red' } }
+  await stack.release('one', {}, { ...services, web })
+  await stack.sh('web', 'touch /data/slow')
+  await stack.ok(`restart ${app}/worker --yes --no-wait`)
+  const rollback = stack.start(`rollback ${app}/web --yes`)
+  await rollback.prints(`${app}/worker: `)
+  await stack.sh('web', line)
+  expect(await rollback.ended).toMatch(result)
+  expect(await rollback.ended).not.toContain('worker restarts')
+  await stack.ok(`stop ${app}`)
+})
+
+test("one service's rollback does not fail for the earlier failure of another", async () => {
+  using stack = new SharedFolderStack(fnd, 'forum')
+  const start = '[ -z "$$BROKEN" ] && exec httpd -f -p 8080 -h /www'
+  const mail = shellService([], { command: ['sh', '-c', start] })
+  for (const page of ['one', 'two']) await stack.release(page, {}, { mail })
+  await stack.fails('config set forum/mail BROKEN=1')
+  const { code, stderr } = await stack.run('rollback forum/web --yes')
+  expect(code, stderr).toBe(0)
+  expect(stderr).toContain('forum/worker restarts')
+  expect(await stack.pages()).toBe('one one one')
+  await stack.ok('stop forum')
 })
 
 test('a job keeps its files during a restart, and an interruption takes them back', async () => {
