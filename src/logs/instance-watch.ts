@@ -50,10 +50,11 @@ export class InstanceWatch implements InstanceObserver {
           `the instance listens, and its start waits for the response to ${event.request}`,
         )
       case 'start-failed':
-        this.startFailuresTotal += 1
         this.#stopping.delete(instanceId)
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
-        if (!event.isCancelled) this.onStartFailed?.(spec, event.error)
+        if (event.isCancelled) return
+        this.startFailuresTotal += 1
+        this.onStartFailed?.(spec, event.error)
         return
       case 'outage':
         if (event.reason === undefined) this.#log.info(about, 'instance responds again')
