@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
 import { writeFileSync } from 'node:fs'
+import { wasKilledForMemory } from '../../../src/health/kernel-log.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { MemoryLimit } from '../../memory-limit.ts'
@@ -24,3 +25,13 @@ test("a kill by the kernel's OOM killer is reported as such", async () => {
   await until(async () => (await status()).includes('the kernel killed it'), 'the cause is known')
   expect(await status()).toContain('[fnd-crashed]')
 }, 180_000)
+
+test('a kill right after the start is found, but not for a later use of the pid', async () => {
+  await using limit = new MemoryLimit(16)
+  const startedMs = Date.now()
+  const child = Bun.spawn([limit.wrap('tail'), '/dev/zero'], { stdout: 'ignore' })
+  await child.exited
+  expect(child.signalCode).toBe('SIGKILL')
+  expect(await wasKilledForMemory(child.pid, startedMs)).toBe(true)
+  expect(await wasKilledForMemory(child.pid, Date.now() + 2000)).toBe(false)
+}, 60_000)
