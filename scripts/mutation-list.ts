@@ -1196,7 +1196,7 @@ export const mutations: readonly Mutation[] = [
     '70m',
     'an upgrade stops the containers that await adoption',
     ['adoption'],
-    'src/exec/docker/launcher.ts',
+    'src/exec/docker/survivors/survivors.ts',
     'if (!isStopping) container.leaveRunning()',
     'continue',
   ),

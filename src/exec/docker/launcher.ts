@@ -418,8 +418,7 @@ export class ContainerLauncher {
     this.#isClosed = true
     for (const container of this.#containers.values())
       if (container !== undefined && this.#adoptable.has(container)) container.leaveRunning()
-    for (const { container, isStopping } of this.survivors.list())
-      if (!isStopping) container.leaveRunning()
+    this.survivors.leaveRunning()
   }
 
   /** Removes all containers that are not left running, including those that are being launched. */

@@ -113,7 +113,8 @@ export class FakeDaemon implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const container of this.#containers.values()) container.exit()
-    await Promise.all(this.launcher.survivors.list().map(one => one.container.remove()))
+    const containers = this.launcher.survivors.list().map(one => one.container)
+    await Promise.all(containers.filter(one => !one.isLeftRunning).map(one => one.remove()))
     await this.launcher.close()
     this.#resources.dispose()
   }

@@ -94,3 +94,16 @@ test('an upgrade leaves a container that is not adopted yet to the next process'
   daemon.launcher.leaveRunning()
   expect(survivors.list().map(one => one.container.isLeftRunning)).toEqual([true])
 })
+
+test('a start that fails before the containers are listed leaves them running', async () => {
+  const db = daemon.add()
+  const finding = survivors.find()
+  daemon.launcher.leaveRunning()
+  await finding
+  let isClosed = false
+  void daemon.launcher.close().then(() => {
+    isClosed = true
+  })
+  await until(() => isClosed || db.state !== 'running', 'the launcher closes')
+  expect(db.state).toBe('running')
+})

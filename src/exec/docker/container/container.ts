@@ -160,7 +160,7 @@ export class Container {
    * works.
    */
   leaveRunning(): void {
-    this.#isLeftRunning = this.#hasStarted && this.#removing === undefined
+    this.#isLeftRunning = (this.#hasStarted || this.isAdopted) && this.#removing === undefined
   }
 
   get isLeftRunning(): boolean {

@@ -39,6 +39,7 @@ export class Survivors {
   readonly #successes: { readonly version: string; readonly isUnasked: Promise<boolean> }[] = []
   readonly #found = Promise.withResolvers<void>()
   #finding: Promise<void> | undefined
+  #isLeavingRunning = false
 
   constructor(deps: SurvivorsDeps) {
     this.#deps = deps
@@ -128,6 +129,12 @@ export class Survivors {
     return kept
   }
 
+  /** Protects the containers for the next process of fnd, including those that are found later. */
+  leaveRunning(): void {
+    this.#isLeavingRunning = true
+    for (const { container, isStopping } of this.list()) if (!isStopping) container.leaveRunning()
+  }
+
   async #find(): Promise<void> {
     const { engine, nodeId } = this.#deps
     // No volume opens and no service starts before `find` has resolved.
@@ -193,9 +200,11 @@ export class Survivors {
         this.#recordSuccess(id, label, Date.now())
     })
     const hasNetwork = holder !== undefined || !mode.startsWith('container:')
+    const isAdoptable = label !== undefined && hasNetwork
+    if (isAdoptable && this.#isLeavingRunning) container.leaveRunning()
     try {
       await survivor.attach()
-      if (label !== undefined && hasNetwork) return
+      if (isAdoptable) return
     } catch (cause) {
       if (!isOperational(cause)) throw cause
       onNotice(`cannot adopt a container left by an earlier run: ${cause.message}`)
