@@ -33,6 +33,8 @@ class Scenario {
   readonly #work: Workspace
   readonly #database: Database
   #version = 0
+  /** The first rollback after a failed deploy may have nothing to undo. */
+  #hasDeployFailed = false
 
   constructor(work: Workspace, database: Database) {
     this.#work = work
@@ -65,12 +67,17 @@ class Scenario {
     const after = await this.#visit()
     console.log(`  exit code ${code}, ${before} -> ${after} ${stderr.trim()}`)
     if (line.startsWith('stop')) expect([code, after]).toEqual([0, '503'])
-    else if (code === 0 && !stderr.includes('warning')) {
+    else if (stderr.includes('this rollback changes nothing')) {
+      expect([code, this.#hasDeployFailed]).toEqual([0, true])
+      if (before.startsWith('v') && this.#database.isUp) expect(after).toBe(before)
+    } else if (code === 0 && !stderr.includes('warning')) {
       expect(after).toStartWith(isDeploy ? `v${this.#version}` : 'v')
       expect(new Set(this.#database.workers.values())).toEqual(new Set([after]))
     } else if (before.startsWith('v') && this.#database.isUp) {
       expect(after, 'a failed change leaves the site serving').toStartWith('v')
     }
+    if (isDeploy) this.#hasDeployFailed = code !== 0
+    else if (line.startsWith('rollback')) this.#hasDeployFailed = false
   }
 
   async #disagreement(): Promise<string> {

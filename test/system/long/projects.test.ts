@@ -43,7 +43,9 @@ test('the project of the guide: diff, atomic deploy, redeploy and stage', async 
   const { items } = await fnd.api('GET', '/fnd/v1/audit')
   const steps = items.filter(({ action }: { action: string }) => /upload|trial/.test(action))
   const lockEntries = 2 * ['acquire', 'release'].length
-  expect(await index()).toBe(before + steps.length + lockEntries + 1)
+  // A deploy also records its beginning and its success. The first begins before its app exists.
+  const attemptEntries = 2 * ['put', 'succeed'].length - 1
+  expect(await index()).toBe(before + steps.length + lockEntries + attemptEntries + 1)
   expect(await work.get('/t/shop/orders/7/pay', post)).toBe('pay EUR 256')
   expect(await work.get('/t/shop/orders/7/pay')).toBe('404')
   expect(await work.get('/t/shop/cart/items')).toBe('/items')
