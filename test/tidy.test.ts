@@ -283,6 +283,7 @@ describe('files', () => {
       'test/system/compose/comparison/compare.drill.ts',
       'test/system/compose/stacks.drill.ts',
       'test/system/injection/preload.ts',
+      'test/system/network/lost-tables.ts',
       'test/system/replicas/drill.ts',
       'test/volumes/writer.ts',
     )

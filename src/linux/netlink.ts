@@ -1,4 +1,5 @@
 /** Netlink sockets, through which fnd configures networks. All functions throw `SyscallError`. */
+import { randomInt } from 'node:crypto'
 import { constants } from 'node:os'
 import {
   AF_NETLINK,
@@ -16,10 +17,22 @@ import { mustSyscall, syscall } from './syscall.ts'
 const headerBytes = 16
 /** The kernel makes no part of a dump larger than this. */
 const partBytesMax = 32 * 1024
+/** The size of `struct sockaddr_nl`, whose port id follows the family and its padding. */
+const addressBytes = 12
+/** The port ids that the kernel chooses are process ids, which are lower, or negative numbers. */
+const freePortIds = { min: 2 ** 22 + 1, end: 2 ** 31 }
 
 /** The socket belongs to the calling thread's network namespace. */
 export function openNetlink(protocol: number): number {
   return mustSyscall('socket', AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol)
+}
+
+/** Gives a new socket a random port id. Otherwise it may get that of one which is being closed. */
+export function bindToRandomPortId(fd: number): void {
+  const address = Buffer.alloc(addressBytes)
+  address.writeUInt16LE(AF_NETLINK, 0)
+  address.writeUInt32LE(randomInt(freePortIds.min, freePortIds.end), 4)
+  mustSyscall('bind', fd, address, address.length)
 }
 
 export function encodeRequest(type: number, flags: number, body: Uint8Array): Buffer {

@@ -1,6 +1,6 @@
 /** An nftables table with fixed rules, whose sets change. Each change is synchronous. */
 import { close } from 'node:fs'
-import { openNetlink, request } from '../netlink.ts'
+import { bindToRandomPortId, openNetlink, request } from '../netlink.ts'
 import { NETLINK_NETFILTER } from './constants.ts'
 import {
   type Element,
@@ -25,6 +25,9 @@ export class Table<SetName extends string> implements Disposable {
     this.#definition = definition
     this.#fd = openNetlink(NETLINK_NETFILTER)
     try {
+      // The kernel knows the owner by its port id. It frees that id before it deletes the owner's
+      // tables, so the closing of an earlier socket could delete this one.
+      bindToRandomPortId(this.#fd)
       this.#commit(tableMessages(definition))
     } catch (cause) {
       this[Symbol.dispose]()
