@@ -51,8 +51,8 @@ export class InstanceWatch implements InstanceObserver {
         )
       case 'start-failed':
         this.#stopping.delete(instanceId)
+        if (event.isCancelled) return this.#log.info(about, 'instance was stopped during its start')
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
-        if (event.isCancelled) return
         this.startFailuresTotal += 1
         this.onStartFailed?.(spec, event.error)
         return

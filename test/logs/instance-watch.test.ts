@@ -1,5 +1,6 @@
 import { expect, test } from 'bun:test'
 import { pino } from 'pino'
+import { FndError } from '../../src/base/errors.ts'
 import { systemClock } from '../../src/base/time/clock.ts'
 import type { FnSpec } from '../../src/exec/driver.ts'
 import { pagesOf } from '../../src/logs/cluster/local.ts'
@@ -33,4 +34,20 @@ test.each([
   const pages = pagesOf(output, { filter: {}, range, isBackward: false, linesMax: 10 })
   const texts = (await Array.fromAsync(pages)).flat().map(({ text }) => text)
   expect(texts).toEqual(isNoted ? [`fnd: the instance ended: ${reason}`] : [])
+})
+
+test.each([
+  [false, { level: 40, msg: 'instance failed to start' }],
+  [true, { level: 30, msg: 'instance was stopped during its start' }],
+])('a start is logged as a failure unless fnd has cancelled it: %p', async (isCancelled, line) => {
+  const lines: unknown[] = []
+  const logger = pino({}, { write: text => lines.push(JSON.parse(text)) })
+  const limits = { callLogBytesMax: 1000, logBytesMax: 2 ** 20 }
+  const output = new CallOutput({ limits, clock: systemClock })
+  await using _ = output.store
+  const spec = sourceOf({ fnId: 'f' }) as FnSpec
+  const error = new FndError('init-failed')
+  const watch = new InstanceWatch(output, logger)
+  watch.event({ instanceId: 'i1', spec, kind: 'start-failed', error, isCancelled })
+  expect(lines).toMatchObject([line])
 })
