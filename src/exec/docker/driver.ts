@@ -78,7 +78,6 @@ export class DockerDriver implements Driver {
   readonly #sweeping = new Serial()
   readonly #probing = new SingleFlight(() => this.#launcher.probe())
   #isClosed = false
-  #isLeavingRunning = false
   /** Whether the daemon was found to share fnd's mount namespace. */
   #isSharing = false
 
@@ -112,12 +111,11 @@ export class DockerDriver implements Driver {
 
   /** Whether the containers of services go on running when the driver closes. */
   get isLeavingRunning(): boolean {
-    return this.#isLeavingRunning
+    return this.survivors.isLeavingRunning
   }
 
   /** Leaves the containers of services that are still running to the next process of fnd. */
   leaveRunning(): void {
-    this.#isLeavingRunning = true
     this.#launcher.leaveRunning()
   }
 

@@ -129,6 +129,10 @@ export class Survivors {
     return kept
   }
 
+  get isLeavingRunning(): boolean {
+    return this.#isLeavingRunning
+  }
+
   /** Protects the containers for the next process of fnd, including those that are found later. */
   leaveRunning(): void {
     this.#isLeavingRunning = true
