@@ -1,4 +1,5 @@
 /** The work of scale.ts: three kinds of code, each with synchronous and with queued calls. */
+import { pbkdf2Sync } from 'node:crypto'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { binary, type Deployed } from '../fnd.ts'
@@ -18,8 +19,23 @@ interface Code {
   readonly clientsPerNode: number
 }
 
-/** Takes about 10 ms of CPU time. */
-const compute = "pbkdf2Sync('password', 'salt', 10_000, 32, 'sha256')"
+const computeMs = 10
+
+/**
+ * The iterations of PBKDF2 that take `computeMs` on this machine. No constant would do, because a
+ * processor with SHA instructions is several times as fast as one without.
+ */
+function calibrateIterations(): number {
+  const iterations = 20_000
+  const timesMs = Array.from({ length: 5 }, () => {
+    const fromMs = performance.now()
+    pbkdf2Sync('password', 'salt', iterations, 32, 'sha256')
+    return performance.now() - fromMs
+  })
+  return Math.round((iterations * computeMs) / Math.min(...timesMs))
+}
+
+const compute = `pbkdf2Sync('password', 'salt', ${calibrateIterations()}, 32, 'sha256')`
 
 const codes: Readonly<Record<string, Code>> = {
   computes: {
