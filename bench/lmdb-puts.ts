@@ -39,7 +39,7 @@ async function puts(
   const startMs = performance.now()
   const endMs = startMs + durationMs
   const writer = async () => {
-    for (let atMs = performance.now(); atMs < endMs; ) {
+    for (let atMs = performance.now(); atMs < endMs;) {
       key += 1
       if (isEach) database.putSync(key, value)
       else await database.put(key, value)

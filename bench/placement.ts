@@ -43,7 +43,7 @@ interface Outcome {
 function fnlbHome(hash: bigint, nodes: number): number {
   let key = hash
   let home = -1n
-  for (let next = 0n; next < BigInt(nodes); ) {
+  for (let next = 0n; next < BigInt(nodes);) {
     home = next
     key = BigInt.asUintN(64, key * 2862933555777941757n + 1n)
     next = (home + 1n) * (2n ** 31n / (key >> 33n) + 1n)

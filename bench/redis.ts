@@ -58,7 +58,7 @@ async function messages({ url, otherUrl }: Side): Promise<number> {
   const { port, password } = new URL(otherUrl)
   const socket = connect(Number(port), '127.0.0.1')
   socket.write(`${password && `AUTH ${password}\r\n`}SUBSCRIBE c\r\n`)
-  for (let text = ''; !text.endsWith(':1\r\n'); ) text += await once(socket, 'data')
+  for (let text = ''; !text.endsWith(':1\r\n');) text += await once(socket, 'data')
   const message = `*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$${payload.length}\r\n${payload}\r\n`
   const received = Promise.withResolvers<number>()
   let [bytes, firstMs] = [0, 0]

@@ -101,7 +101,7 @@ async function joinUnder(load: Load): Promise<Figure> {
   const elapsedS = () => (performance.now() - fromMs) / 1000
   await nodes.add()
   const samples: number[][] = []
-  for (let isFair = false; !isFair && elapsedS() < joinSMax; ) {
+  for (let isFair = false; !isFair && elapsedS() < joinSMax;) {
     await Bun.sleep(1000)
     samples.push(await nodes.completed())
     const before = samples.at(-1 - windowS)

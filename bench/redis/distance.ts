@@ -48,7 +48,7 @@ async function latencyMs(url: string, command: string[], durationMs: number): Pr
   await client.connect()
   const [name = '', ...args] = command
   const latencies: Promise<number>[] = []
-  for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + durationMs; performance.now() < endMs;) {
     const sentMs = performance.now()
     latencies.push(client.send(name, args).then(() => performance.now() - sentMs))
     await Bun.sleep(Math.random() * roundTripMs)

@@ -121,7 +121,7 @@ async function writeDuringSweep(client: Bun.RedisClient) {
   const readSize = async () => /used_memory:(\d+)/.exec(await client.send('INFO', ['memory']))?.[1]
   const startedMs = performance.now()
   let [changedMs, longestWriteMs] = [startedMs, 0]
-  for (let size = await readSize(); performance.now() - changedMs < 1000; ) {
+  for (let size = await readSize(); performance.now() - changedMs < 1000;) {
     await Bun.sleep(20)
     longestWriteMs = Math.max(longestWriteMs, (await timed(() => client.set('next', 'value'))).ms)
     const before = size

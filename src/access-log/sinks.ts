@@ -15,7 +15,7 @@ const olderFilesMax = 4
 const fullPipeMs = 20
 
 export const stdoutSink: Sink = async bytes => {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     try {
       at += (await promisify(write)(1, bytes.subarray(at))).bytesWritten
     } catch (error) {

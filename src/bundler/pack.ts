@@ -48,7 +48,7 @@ export async function packBundle(bundle: BundleContent): Promise<PackedBundle> {
 const chunkBytes = 256 * 1024
 
 async function* chunksOf(file: FileHandle): AsyncGenerator<Uint8Array> {
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(chunkBytes), 0, chunkBytes, at)
     if (bytesRead === 0) return
     at += bytesRead

@@ -192,7 +192,7 @@ export class FndClient {
     if (!isChange(request) || !movingPaths.test(target)) return this.#fetch(target, request)
     const headers = new Headers(request.headers)
     const fromMs = performance.now()
-    for (let shown = ''; ; ) {
+    for (let shown = ''; ;) {
       headers.set(waitedHeader, String(shown ? Math.ceil(performance.now() - fromMs) : 0))
       const response = await this.#fetch(target, { ...request, headers })
       if (response.status !== 409) return response

@@ -22,7 +22,7 @@ export function listApps(client: FndClient): Promise<WireApp[]> {
 /** The functions of one app, or of all, ordered by name. */
 export async function listFns(client: FndClient, appId?: string): Promise<WireFn[]> {
   const fns: WireFn[] = []
-  for (let after = ''; ; ) {
+  for (let after = ''; ;) {
     const page = await client.request('GET /fnd/v1/fns', { query: { app_id: appId, after } })
     for (const fn of page.items) fns.push(fn)
     if (page.next === undefined) return fns.sort(byName)

@@ -106,7 +106,7 @@ export function mergeInto<K>(all: Map<K, Figures>, key: K, more: Figures, how = 
 
 function mergeHistograms(a: readonly number[], b: readonly number[]): number[] {
   const merged: number[] = []
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
     const bucket = Math.min(a[i] ?? Infinity, b[j] ?? Infinity)
     let count = 0
     if (a[i] === bucket) {

@@ -10,7 +10,7 @@ export function encodeRow(key: string, figures: Figures): string {
 
 /** Throws `SyntaxError` at a malformed line. */
 export function* decodeRows(text: string): Generator<[string, Figures]> {
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const space = text.indexOf(' ', at)
     const end = text.indexOf('\n', at)
     if (space < 0 || end < space) throw new SyntaxError('malformed row')

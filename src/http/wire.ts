@@ -96,7 +96,7 @@ function isBlank(code: number): boolean {
 
 /** Position of the byte after `\r\n\r\n` at or after `from`, or -1. */
 export function headEnd(bytes: Uint8Array, from: number): number {
-  for (let at = from + 3; at < bytes.length; ) {
+  for (let at = from + 3; at < bytes.length;) {
     const byte = bytes[at]
     if (byte === 10 && bytes[at - 1] === 13 && bytes[at - 2] === 10 && bytes[at - 3] === 13) {
       return at + 1
@@ -176,7 +176,7 @@ export class ChunkedDecoder {
     let at = from
     let size = 0
     if (this.#state === 'size') {
-      for (let digit = hexDigit(bytes[at]); digit !== -1 && at < from + 8; ) {
+      for (let digit = hexDigit(bytes[at]); digit !== -1 && at < from + 8;) {
         size = size * 16 + digit
         at += 1
         digit = hexDigit(bytes[at])

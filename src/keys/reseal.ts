@@ -78,7 +78,7 @@ interface SealedStore<S extends Reads = Reads> {
 
 async function* sealedPages({ clock, state }: SealedStore, signal: AbortSignal) {
   for (const table of sealedTables) {
-    for (let after: readonly string[] | undefined = []; after !== undefined; ) {
+    for (let after: readonly string[] | undefined = []; after !== undefined;) {
       await nextTurn(clock)
       if (signal.aborted) throw new FndError('shutting-down')
       const page: SealedValue[] = state.sealedPage(table, after, pageLength)

@@ -43,7 +43,7 @@ function groupAt(version: 1 | 2, mount: Mount, line: string): OwnGroup {
 /** The group and its visible ancestors. */
 function withParents({ dir, top }: OwnGroup): string[] {
   const dirs = [dir]
-  for (let at = dir; at !== top && at !== dirname(at); ) {
+  for (let at = dir; at !== top && at !== dirname(at);) {
     at = dirname(at)
     dirs.push(at)
   }

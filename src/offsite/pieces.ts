@@ -37,7 +37,7 @@ export async function* piecesOfStream(
   }
   for await (const chunk of chunks) {
     if (chunk.length === 0 && heldBytes > 0) yield cut()
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const slice = chunk.subarray(at, at + pieceBytesMax - heldBytes)
       held.push(slice)
       heldBytes += slice.length

@@ -177,7 +177,7 @@ export class Supervisor {
   /** Ends when the process is removed or does not fit. The leader then assigns it anew. */
   async #supervise(one: Supervised): Promise<void> {
     const current = () => (one.isRemoved ? undefined : this.#formationOf(one.report))
-    for (let formation = current(); formation !== undefined; ) {
+    for (let formation = current(); formation !== undefined;) {
       const { memoryMb } = formation.route.fn
       const { runner, specs, docker } = this.#deps.exec
       const type = processTypeOf(one.report.name)

@@ -79,7 +79,7 @@ export class BulkChanges {
     const countLeft = () => lanes.reduce((sum, lane) => sum + queue.function(lane).waiting, 0)
     let left = countLeft()
     // An attempt that began before the removal may run for hours.
-    for (let idleMs = 0; left > 0 && idleMs < stalledMs; ) {
+    for (let idleMs = 0; left > 0 && idleMs < stalledMs;) {
       await Bun.sleep(pollMs)
       idleMs = countLeft() < left ? 0 : idleMs + pollMs
       left = countLeft()

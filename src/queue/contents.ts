@@ -40,7 +40,7 @@ export class Contents {
     if (isWhole && body.length <= Math.min(inlineBytesMax, this.#bytesMax)) return { head, body }
     const rest = this.#limitSize(isWhole ? [body] : body)
     const first: Uint8Array[] = []
-    for (let bytes = 0; bytes <= inlineBytesMax; ) {
+    for (let bytes = 0; bytes <= inlineBytesMax;) {
       const { done, value } = await rest.next()
       if (done === true) return { head, body: Buffer.concat(first) }
       first.push(value)

@@ -86,7 +86,7 @@ export class LogCompactor {
       Math.min(applied + 1, log.lastIndex - this.#limits.checkedAtStart),
     )
     this.#window = new SizeWindow(fromIndex)
-    for (let index = fromIndex; index <= log.lastIndex; ) {
+    for (let index = fromIndex; index <= log.lastIndex;) {
       const entries = log.read(index, mib)
       cache.append(entries)
       for (const entry of entries) this.#window.push(entry.bytes.length)

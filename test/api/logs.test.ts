@@ -110,7 +110,7 @@ describe('searching', () => {
   test('pages backward by cursor, and says when older lines are left', async () => {
     const pages: [number, string | null][] = []
     let seen: string[] = []
-    for (let before = ''; pages.at(-1)?.[1] !== null; ) {
+    for (let before = ''; pages.at(-1)?.[1] !== null;) {
       const query = `app_id=${appId}&grep=LINE+1&ignore_case=1&lines=37&before=${before}`
       const response = await fetch(`${url}/logs?${query}`)
       const lines = parse(await response.text())

@@ -53,7 +53,7 @@ async function parseWithFnd(stream: string, cuts: readonly number[]): Promise<Pa
     sent = cut
     client.send(piece)
     // A pipelined request begins one turn after the response to the one before it.
-    for (let before = -1; before !== requests.length; ) {
+    for (let before = -1; before !== requests.length;) {
       before = requests.length
       await nextTurn()
       await nextTurn()

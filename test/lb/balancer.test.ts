@@ -213,7 +213,7 @@ test('a function spreads to another node, and no call waits for the start', asyn
   await using cluster = await TestCluster.start(2, { handler: where, concurrency: 100 })
   const { other } = await warmOne(cluster)
   other.driver.startMs = 200
-  for (let isLocal = false; !isLocal; ) {
+  for (let isLocal = false; !isLocal;) {
     const responses = await Promise.all(Array.from({ length: 20 }, () => other.call('f')))
     for (const { call } of responses) expect(call.phases(call.respondedMs).startMs).toBe(0)
     isLocal = responses.some(({ text }) => text === `${other.id}`)

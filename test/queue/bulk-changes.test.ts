@@ -33,7 +33,7 @@ function setUp() {
   const functions = { successorOf: () => undefined, limitsOf: () => ({ runningMax: 1 }) }
   const find = async (filter: Omit<CallFilter, 'fnIds'>, max = 100) => {
     const numbers: number[] = []
-    for (let after: string | undefined = ''; after !== undefined; ) {
+    for (let after: string | undefined = ''; after !== undefined;) {
       const { views, next } = await calls.list({ fnIds: undefined, ...filter }, max, after)
       numbers.push(...views.map(({ id }) => Number(id)))
       after = next

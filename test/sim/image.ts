@@ -87,7 +87,7 @@ export function metadataDifference(log: ReadLog, image: LogImage): string | unde
 export function difference(log: ReadLog, image: LogImage): string | undefined {
   const found = metadataDifference(log, image)
   if (found !== undefined) return found
-  for (let index = log.firstIndex; index <= log.lastIndex; ) {
+  for (let index = log.firstIndex; index <= log.lastIndex;) {
     const entries = log.read(index, Number.POSITIVE_INFINITY)
     const other = firstMismatch(image, entries)
     if (other !== undefined) return other

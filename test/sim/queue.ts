@@ -49,7 +49,7 @@ export class SimQueue implements QueueRecords {
 
   keys(from: string, start: string, max: number): readonly string[] {
     const found: string[] = []
-    for (let at = from; found.length < max; ) {
+    for (let at = from; found.length < max;) {
       const key = this.#medium.sorted.next(at)
       if (key?.startsWith(start) !== true) return found
       found.push(key)

@@ -320,7 +320,7 @@ export class RedisLoad {
   }
 
   *#drain(): Script {
-    for (let popped: unknown; popped !== null; ) {
+    for (let popped: unknown; popped !== null;) {
       ;[, popped] = yield* this.#record([
         [{ kind: 'get', key: 'n' }, command('GET', 'n')],
         [{ kind: 'pop', key: 'l' }, command('LPOP', 'l')],

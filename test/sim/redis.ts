@@ -40,7 +40,7 @@ const upgradeMs = 3000
 function hasContinued({ entry, parcels }: PassOutput): boolean {
   const decoded = entry === '' ? undefined : decodeRedisEntry(toBuffer(entry))
   const all = [...parcels, ...(decoded?.type === 'pass' ? decoded.parcels : [])]
-  for (const reader = new Reader(all.map(([, answers]) => answers).join('')); reader.hasMore; ) {
+  for (const reader = new Reader(all.map(([, answers]) => answers).join('')); reader.hasMore;) {
     if (readAnswer(reader).isContinued) return true
   }
   return false

@@ -123,7 +123,7 @@ function brokenChains(
   for (const start of writes.keys()) {
     const own = new Set<string>()
     let latestInvoke = Number.NEGATIVE_INFINITY
-    for (let value: string | undefined = start; value !== undefined && !visited.has(value); ) {
+    for (let value: string | undefined = start; value !== undefined && !visited.has(value);) {
       visited.add(value)
       own.add(value)
       const next: WriteRecord | undefined = successors.get(value)

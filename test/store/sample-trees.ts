@@ -41,7 +41,7 @@ export const packages: TreeFiles = Object.fromEntries(
 
 export function framesOf({ objects }: SampleTree, ids: readonly string[]): Uint8Array[] {
   const frames: Uint8Array[] = []
-  for (let cursor = { at: 0, offset: 0 }; cursor.at < ids.length; ) {
+  for (let cursor = { at: 0, offset: 0 }; cursor.at < ids.length;) {
     const { block, next } = packBlock(ids, cursor, id => objects.get(id) ?? new Uint8Array())
     frames.push(frameOf(Bun.zstdCompressSync(block)))
     cursor = next

@@ -100,7 +100,7 @@ export function openSmallLog(dir: string, freeBytesMin = 0): Promise<JournaledLo
 export function copyLog(from: string, to: string): void {
   const names = ['log.mdb', 'log-0.journal', 'log-1.journal']
   const metaPages = () => readFileSync(join(from, 'log.mdb')).subarray(0, 2 * 4096)
-  for (let isSame = false; !isSame; ) {
+  for (let isSame = false; !isSame;) {
     const before = metaPages()
     for (const name of names) writeFileSync(join(to, name), readFileSync(join(from, name)))
     isSame = metaPages().equals(before)

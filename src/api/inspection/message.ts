@@ -34,7 +34,7 @@ async function readStart(stream: ReadableStream<Uint8Array>, waitMs: number) {
     reader.cancel().catch(() => undefined)
   }
   const timer = setTimeout(stop, waitMs)
-  for (let bytes = 0; isWhole; ) {
+  for (let bytes = 0; isWhole;) {
     const part = await reader.read().catch(stop)
     if (!part || part.done) break
     chunks.push(part.value)

@@ -18,7 +18,7 @@ export function hashFile(
   let hasher: Bun.CryptoHasher | undefined
   const fd = openSync(path, 'r')
   try {
-    for (let bytes = 0; ; ) {
+    for (let bytes = 0; ;) {
       const count = readSync(fd, chunk, 0, chunk.length, bytes)
       onRead?.(count)
       if (bytes === 0 && count === expectedBytes && count < chunk.length) {

@@ -262,7 +262,7 @@ class Listing {
 
   /** Repeats, because a package that is added may declare one that was passed over. */
   #followLinks(): void {
-    for (let size = -1; size !== this.#tops.size; ) {
+    for (let size = -1; size !== this.#tops.size;) {
       size = this.#tops.size
       for (const [path, real] of this.#links) {
         const isSettled = this.#has(real) || isWithin(real, this.#project)

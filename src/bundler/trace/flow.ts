@@ -70,7 +70,7 @@ export class Flow {
 
   /** Repeats `use` and all code that it reaches until nothing new is learned. */
   settle(use: () => void): void {
-    for (let before = -1; before !== this.#changes && this.#steps < stepsMax; ) {
+    for (let before = -1; before !== this.#changes && this.#steps < stepsMax;) {
       before = this.#changes
       use()
       for (const scope of this.#reached) this.#add(scope.result, this.#read(scope.body, scope))

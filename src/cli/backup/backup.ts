@@ -154,7 +154,7 @@ async function createDraft(path: string, response: Response): Promise<number> {
 
 /** Continues after short writes, which occur when the disk is nearly full. */
 function writeAll(file: number, chunk: Uint8Array, path: string): void {
-  for (let at = 0; at < chunk.length; ) {
+  for (let at = 0; at < chunk.length;) {
     at += catchDiskFull(path, () => writeSync(file, chunk, at, chunk.length - at))
   }
 }

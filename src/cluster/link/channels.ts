@@ -123,7 +123,7 @@ class Sender implements ByteChannel {
 
   writeNext(): void {
     const link = this.#link
-    for (let bytes = 0; this.#unsent.length > 0 && link.isOpen && link.pendingBytes === 0; ) {
+    for (let bytes = 0; this.#unsent.length > 0 && link.isOpen && link.pendingBytes === 0;) {
       if (bytes >= pieceBytes) return this.#writeSoon()
       const piece = this.#takePiece()
       bytes += piece.length

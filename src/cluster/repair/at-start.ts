@@ -92,7 +92,7 @@ function fetcherOf(
     let failure = new FndError('data-damaged', {
       message: 'no member with intact data can be reached',
     })
-    for (const endMs = performance.now() + searchMs; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + searchMs; performance.now() < endMs;) {
       for (const from of await findIntactPeers(peers)) {
         try {
           return (await fetchSnapshot(peers, staging, { from, index, closing })).snapshot

@@ -38,7 +38,7 @@ const noiseMb = 8
 
 export function chooseToEnd<T extends Consumer>(all: readonly T[], overflow: Overflow): T[] {
   const chosen: T[] = []
-  for (let freedMb = 0; freedMb < overflow.excessMb; ) {
+  for (let freedMb = 0; freedMb < overflow.excessMb;) {
     const left = all.filter(one => !chosen.includes(one))
     const next = left.find(({ role }) => role === 'trial') ?? nextToEnd(left, overflow, freedMb)
     if (next === undefined) break

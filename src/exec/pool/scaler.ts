@@ -180,7 +180,7 @@ export class Scaler<C extends object> {
   #share(fleets: Set<Fleet<C>>, nowMs: number): void {
     if (fleets.size === 0) return
     const byPriority = this.#fairness.byPriority(fleets)
-    for (let isAny = true; isAny; ) {
+    for (let isAny = true; isAny;) {
       isAny = false
       for (const fleet of byPriority) {
         this.#deferred.delete(fleet)

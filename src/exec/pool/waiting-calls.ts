@@ -75,7 +75,7 @@ export class WaitingCalls<C extends object> {
 
   /** Assigns the waiting calls that need no slot, as far as the function may be overbooked. */
   overbook(fleet: Fleet<C>, nowMs: number): void {
-    for (let next = fleet.firstWaiter; next !== undefined; ) {
+    for (let next = fleet.firstWaiter; next !== undefined;) {
       const waiter = next
       next = waiter.next
       if (waiter.needsSlot) continue

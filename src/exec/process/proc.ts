@@ -132,7 +132,7 @@ export function scanProcesses(pids = allPids()): ProcessEntry[] {
 /** `leader`, the processes of its session, and the descendants of all of these. */
 export function sessionPids(leader: number, processes = scanProcesses()): number[] {
   const found = new Set<number>()
-  for (let size = -1; size < found.size; ) {
+  for (let size = -1; size < found.size;) {
     size = found.size
     for (const { pid, parent, session } of processes) {
       if (pid === leader || session === leader || found.has(parent)) found.add(pid)

@@ -76,7 +76,7 @@ export class Stdio implements Disposable {
 
   /** Waits until the process has room for all bytes, or until `end`. */
   async write(bytes: Uint8Array): Promise<void> {
-    for (let at = 0, retryMs = 0; at < bytes.length && this.#ownFd !== undefined; ) {
+    for (let at = 0, retryMs = 0; at < bytes.length && this.#ownFd !== undefined;) {
       try {
         at += writeSync(this.#ownFd, bytes, at)
         retryMs = 0

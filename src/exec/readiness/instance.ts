@@ -334,7 +334,7 @@ class ServiceStart {
     const waitMs = Math.min(wait.leftMs, hasSpokenHttp ? Infinity : silenceMsMax)
     const timeout = AbortSignal.timeout(Math.max(protocolWaitMsMin, Math.ceil(waitMs)))
     const signal = AbortSignal.any([wait.signal, timeout])
-    for (let closes = 0; ; ) {
+    for (let closes = 0; ;) {
       const reaction = await findProtocol(address, this.#host(), signal)
       if (reaction === 'http' || reaction === 'other') return reaction
       closes = reaction === 'closed' ? closes + 1 : 0

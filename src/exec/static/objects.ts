@@ -71,7 +71,7 @@ export class Objects {
     const pages = await this.#roots.get(hash, () =>
       textOf(rootIdOf(hash), rootBytesMax).then(parseRoot),
     )
-    for (let low = 0, high = pages.length; low < high; ) {
+    for (let low = 0, high = pages.length; low < high;) {
       const middle = (low + high) >> 1
       const pageId = pages[middle] ?? ''
       const page = await this.#pages.get(pageId, () => textOf(pageId, pageBytesMax).then(parsePage))

@@ -22,7 +22,7 @@ export function encodeAttributes(attributes: readonly Attribute[]): Buffer {
 /** The payloads by their type. */
 export function decodeAttributes(bytes: Buffer): Map<number, Buffer> {
   const found = new Map<number, Buffer>()
-  for (let at = 0; at + headerBytes <= bytes.length; ) {
+  for (let at = 0; at + headerBytes <= bytes.length;) {
     const length = Math.max(headerBytes, bytes.readUInt16LE(at))
     found.set(bytes.readUInt16LE(at + 2), bytes.subarray(at + headerBytes, at + length))
     at += Math.ceil(length / 4) * 4

@@ -25,7 +25,7 @@ export async function* pagesOf(
   { store }: Output,
   request: PageRequest,
 ): AsyncGenerator<readonly LogLine[]> {
-  for (let range: Range | undefined = request.range; range !== undefined; ) {
+  for (let range: Range | undefined = request.range; range !== undefined;) {
     const { lines, rest } = await store.page({ ...request, range })
     yield lines
     range = rest

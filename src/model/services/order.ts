@@ -167,7 +167,7 @@ export function stopGroupsOf<F extends OrderedFn>(fns: readonly F[]): F[][] {
 
 export function clientsFirst<F>(graph: ServerGraph<F>): F[][] {
   const groups: F[][] = []
-  for (let left = [...graph.keys()]; left.length > 0; ) {
+  for (let left = [...graph.keys()]; left.length > 0;) {
     const needed = new Set(left.flatMap(fn => graph.get(fn) ?? []))
     groups.push(left.filter(fn => !needed.has(fn)))
     left = left.filter(fn => needed.has(fn))

@@ -106,7 +106,7 @@ export class S3Bucket implements Bucket {
     const { base, prefix } = this.#location
     const sizes = new Map<string, number>()
     const tokens = new Set<string>()
-    for (let from = ''; ; ) {
+    for (let from = ''; ;) {
       const url = new URL(`${base}?${from}list-type=2&prefix=${encodeStrictly(prefix + folder)}`)
       const page = String((await this.#send(`list ${folder}`, { method: 'GET', url }, isList)).body)
       for (const [entry] of page.matchAll(/<Contents>.*?<\/Contents>/gs)) {

@@ -214,7 +214,7 @@ export class RaftLog {
 
   /** Whether a configuration change is committed but not yet applied. */
   hasUnappliedConfChange(): boolean {
-    for (let from = this.#applied + 1; from <= this.#commit; ) {
+    for (let from = this.#applied + 1; from <= this.#commit;) {
       const entries = this.#slice(from, this.#commit + 1, 1024 * 1024)
       if (entries.some(({ kind }) => kind !== 'normal')) return true
       from += entries.length

@@ -206,7 +206,7 @@ export function parseScan(db: Keyspace, words: Args, start: number) {
   let count = 10
   let pattern = '*'
   let type: string | undefined
-  for (const options = new Options(words, start); options.left > 0; ) {
+  for (const options = new Options(words, start); options.left > 0;) {
     const name = options.name()
     if (name === 'count') count = integer(options.value())
     else if (name === 'match') pattern = options.value()

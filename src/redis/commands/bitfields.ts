@@ -36,7 +36,7 @@ function parseField(type: Bytes, position: Bytes): Field {
 function parseOperations(words: Args): Operation[] {
   const operations: Operation[] = []
   let overflow = 'wrap'
-  for (const options = new Options(words, 2); options.left > 0; ) {
+  for (const options = new Options(words, 2); options.left > 0;) {
     const name = options.name()
     if (options.left < (argumentCounts.get(name) ?? Infinity)) failSyntax()
     if (name === 'overflow') {

@@ -77,7 +77,7 @@ function fill(db: Keyspace, head: Head, items: readonly Bytes[]): void {
 const restore: Command = (db, words) => {
   const [, key, timeText, payload] = words
   const flags = new Set<string>()
-  for (const options = new Options(words, 4); options.left > 0; ) {
+  for (const options = new Options(words, 4); options.left > 0;) {
     const name = options.name()
     if (name === 'idletime' || name === 'freq') integer(options.value())
     else flags.add(name === 'replace' || name === 'absttl' ? name : failSyntax())

@@ -114,7 +114,7 @@ function* memberRowsOf(db: Keyspace, head: Head): Generator<Row> {
 const copy: Command = (db, words) => {
   const [, from, to] = words
   let mayReplace = false
-  for (const options = new Options(words, 3); options.left > 0; ) {
+  for (const options = new Options(words, 3); options.left > 0;) {
     const name = options.name()
     if (name === 'db') checkDatabase(options.value())
     else mayReplace = name === 'replace' || failSyntax()

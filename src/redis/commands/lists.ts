@@ -145,7 +145,7 @@ const lpos: Command = (db, words) => {
   let rank = 1
   let count: number | undefined
   let longest = 0
-  for (const options = new Options(words, 3); options.left > 0; ) {
+  for (const options = new Options(words, 3); options.left > 0;) {
     const [name, value] = [options.name(), options.value()]
     if (name === 'rank') rank = negatable(value) || fail(zeroRank)
     else if (name === 'count') count = atLeast(0, value, "COUNT can't be negative")

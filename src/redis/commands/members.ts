@@ -58,7 +58,7 @@ export function randomMembers(
 /** The `LIMIT` of `SINTERCARD` and `ZINTERCARD`. */
 export function parseCardinalityLimit(words: Args, start: number): number {
   let limit = 0
-  for (const options = new Options(words, start); options.left > 0; ) {
+  for (const options = new Options(words, start); options.left > 0;) {
     if (options.name() !== 'limit') failSyntax()
     limit = atLeast(0, options.value(), "LIMIT can't be negative")
   }

@@ -48,7 +48,7 @@ function bytesOfMembers(db: Keyspace, head: Head, samples: number): number {
 
 const usage: Command = (db, words) => {
   let samples = leastSamples
-  for (const options = new Options(words, 3); options.left > 0; ) {
+  for (const options = new Options(words, 3); options.left > 0;) {
     const given = options.name() === 'samples' ? integer(options.value()) : failSyntax()
     if (given < 0) failSyntax()
     samples = Math.min(Math.max(given || Infinity, leastSamples), mostSamples)

@@ -14,7 +14,7 @@ function parseSort(words: Args, mayStore: boolean) {
   const sort = { isDescending: false, isAlpha: false, offset: 0, count: -1, gets: [] as Bytes[] }
   let by: Bytes | undefined
   let target: Bytes | undefined
-  for (const options = new Options(words, 2); options.left > 0; ) {
+  for (const options = new Options(words, 2); options.left > 0;) {
     const name = options.name()
     if (name === 'asc' || name === 'desc') sort.isDescending = name === 'desc'
     else if (name === 'alpha') sort.isAlpha = true

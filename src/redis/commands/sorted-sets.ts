@@ -156,7 +156,7 @@ function ranging(fixed?: Selection, isStored = false): Command {
     let kind = fixed?.kind
     let isReverse = fixed?.isReverse ?? false
     let [offset, count, hasScores] = [0, -1, false]
-    for (const options = new Options(words, first + 3); options.left > 0; ) {
+    for (const options = new Options(words, first + 3); options.left > 0;) {
       const name = options.name()
       if (name === 'withscores' && !isStored) hasScores = true
       else if (name === 'limit' && options.left >= 2) {
@@ -274,7 +274,7 @@ function combining(operation: Operation, isStored: boolean): Command {
     let weights = inputs.map(() => 1)
     let aggregate = aggregates.get('sum') ?? failSyntax()
     let hasScores = false
-    for (const options = new Options(words, first + 1 + inputs.length); options.left > 0; ) {
+    for (const options = new Options(words, first + 1 + inputs.length); options.left > 0;) {
       const name = options.name()
       if (name === 'withscores' && !isStored) hasScores = true
       else if (operation === 'diff') failSyntax()

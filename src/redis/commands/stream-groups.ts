@@ -55,7 +55,7 @@ function failSubcommand([name, word]: Words): never {
 function parseGroupOptions(words: Words, isCreate: boolean) {
   let mayCreate = false
   let entriesRead = -1
-  for (const options = new Options(words, 5); options.left > 0; ) {
+  for (const options = new Options(words, 5); options.left > 0;) {
     const name = options.name()
     if (name === 'entriesread' && options.left > 0) entriesRead = storable(integer(options.value()))
     else mayCreate = (isCreate && name === 'mkstream') || failSubcommand(words)
@@ -159,7 +159,7 @@ const xpending: Command = (db, words) => {
 
 function parseClaim(words: Args, start: number, nowMs: number) {
   const claim = { isForced: false, isIdOnly: false, deliveredAt: nowMs, deliveries: -1, lastId: 0n }
-  for (const options = new Options(words, start); options.left > 0; ) {
+  for (const options = new Options(words, start); options.left > 0;) {
     const word = options.value()
     const name = word.toLowerCase()
     const takes = (option: string) => name === option && options.left > 0
@@ -210,7 +210,7 @@ const xautoclaim: Command = (db, words) => {
   const start = parseBound(words[5], false)
   let count = 100
   let isIdOnly = false
-  for (const options = new Options(words, 6); options.left > 0; ) {
+  for (const options = new Options(words, 6); options.left > 0;) {
     const name = options.name()
     if (name === 'count') count = atLeast(1, options.value(), 'COUNT must be > 0')
     else isIdOnly = name === 'justid' || failSyntax()

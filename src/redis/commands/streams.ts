@@ -133,7 +133,7 @@ function ranging(isReverse: boolean): Command {
     const first = parseBound(words[isReverse ? 3 : 2], false)
     const last = parseBound(words[isReverse ? 2 : 3], true)
     let count = Infinity
-    for (const options = new Options(words, 4); options.left > 0; ) {
+    for (const options = new Options(words, 4); options.left > 0;) {
       count = options.name() === 'count' ? integer(options.value()) : failSyntax()
     }
     const stream = openStream(db, words[1])
@@ -146,7 +146,7 @@ const xsetid: Command = (db, words) => {
   const id = parseId(words[2])
   let added: number | undefined
   let deleted = 0n
-  for (const options = new Options(words, 3); options.left > 0; ) {
+  for (const options = new Options(words, 3); options.left > 0;) {
     const [name, value] = [options.name(), options.value()]
     if (name === 'entriesadded') added = integer(value)
     else deleted = name === 'maxdeletedid' ? parseId(value) : failSyntax()

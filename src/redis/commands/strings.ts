@@ -39,7 +39,7 @@ function parseOptions(words: Words, isSet: boolean) {
   let expiry: string | undefined
   let amount: Bytes | undefined
   let returnsOld = false
-  for (const options = new Options(words, isSet ? 3 : 2); options.left > 0; ) {
+  for (const options = new Options(words, isSet ? 3 : 2); options.left > 0;) {
     const name = options.name()
     if (expiryUnits.has(name) || name === (isSet ? 'keepttl' : 'persist')) {
       if (expiry !== undefined && expiry !== name) failSyntax()
@@ -133,7 +133,7 @@ function commonRuns(a: Bytes, b: Bytes): { inA: number; inB: number; length: num
     }
   }
   const runs = []
-  for (let i = a.length, j = b.length; i > 0 && j > 0; ) {
+  for (let i = a.length, j = b.length; i > 0 && j > 0;) {
     let length = 0
     for (; i > 0 && j > 0 && a[i - 1] === b[j - 1]; i--, j--) length++
     if (length > 0) runs.push({ inA: i, inB: j, length })
@@ -150,7 +150,7 @@ const lcs: Command = (db, words) => {
   })
   const flags = new Set<string>()
   let shortest = 0
-  for (const options = new Options(words, 3); options.left > 0; ) {
+  for (const options = new Options(words, 3); options.left > 0;) {
     const name = options.name()
     if (name === 'minmatchlen') shortest = integer(options.value())
     else flags.add(['idx', 'len', 'withmatchlen'].includes(name) ? name : failSyntax())

@@ -99,7 +99,7 @@ export function pack(items: readonly Bytes[]): Bytes {
 
 export function unpack(bytes: Bytes): Bytes[] {
   const items: Bytes[] = []
-  for (const reader = new Reader(bytes); !reader.isDone; ) items.push(reader.sized())
+  for (const reader = new Reader(bytes); !reader.isDone;) items.push(reader.sized())
   return items
 }
 

@@ -84,7 +84,7 @@ export function decodeRegisters(value: Bytes): Uint8Array {
 
 export function encodeDense(registers: Uint8Array): Bytes {
   const bytes = Buffer.alloc(denseBytes - headerBytes)
-  for (let index = 0, at = 0; index < registerCount; ) {
+  for (let index = 0, at = 0; index < registerCount;) {
     let four = 0
     for (let shift = 0; shift < 24; shift += 6) four |= (registers[index++] as number) << shift
     for (let shift = 0; shift < 24; shift += 8) bytes[at++] = four >> shift
@@ -95,7 +95,7 @@ export function encodeDense(registers: Uint8Array): Bytes {
 /** Undefined if the registers need the dense encoding. */
 export function encodeSparse(registers: Uint8Array): Bytes | undefined {
   const codes: number[] = []
-  for (let index = 0; index < registerCount; ) {
+  for (let index = 0; index < registerCount;) {
     const value = registers[index++] as number
     const end = value === 0 ? registerCount : Math.min(index + 3, registerCount)
     let repeats = 0

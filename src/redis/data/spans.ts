@@ -57,7 +57,7 @@ export function encodeSpans(spans: readonly Span[]): Bytes {
 
 export function decodeSpans(bytes: Bytes): Span[] {
   const spans: Span[] = []
-  for (const reader = new Reader(bytes); !reader.isDone; ) {
+  for (const reader = new Reader(bytes); !reader.isDone;) {
     spans.push({ start: reader.sized(), end: reader.sized() })
   }
   return spans

@@ -63,7 +63,7 @@ export class StringEditor {
 
   write(offset: number, bytes: Bytes): void {
     this.extend(offset + bytes.length)
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const number = Math.floor((offset + done) / pageBytes)
       const start = (offset + done) % pageBytes
       const part = bytes.slice(done, done + pageBytes - start)

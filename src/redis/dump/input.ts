@@ -57,7 +57,7 @@ export class Input {
     if (length > expandedBytesMax) failFormat()
     const output = Buffer.alloc(length)
     let size = 0
-    for (const end = this.at + packedLength; this.at < end; ) {
+    for (const end = this.at + packedLength; this.at < end;) {
       const control = this.byte()
       if (control < 32) size += this.take(control + 1).copy(output, size)
       else {

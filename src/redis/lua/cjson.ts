@@ -60,7 +60,7 @@ function encodeTable(lua: Machine, L: State, depth: number): Bytes {
     add('')
   }
   if (largest > 0) return `[${text}]`
-  for (api.lua_pushnil(L); api.lua_next(L, table); ) {
+  for (api.lua_pushnil(L); api.lua_next(L, table);) {
     const type = api.lua_type(L, -2)
     if (type === luaType.string) add(`${quote(lua.stringAt(L, -2))}:`)
     else if (type === luaType.number) add(`"${encodeNumber(lua, L, -2)}":`)
@@ -136,7 +136,7 @@ class Decoder {
   /** Returns an error's text in place of the token. */
   private readString(): string {
     let value = ''
-    for (this.at++; ; ) {
+    for (this.at++; ;) {
       value += this.take(plainPattern)
       this.lua.charge(1)
       if (this.text[this.at] === '"') break

@@ -165,7 +165,7 @@ class Matcher {
   /** Returns the end of the match, or -1. */
   private match(from: number, pattern: number, depth: number): number {
     if (depth > deepest) this.fail('pattern too complex')
-    for (let s = from, p = pattern; s >= 0; ) {
+    for (let s = from, p = pattern; s >= 0;) {
       this.lua.charge(1)
       const first = this.byte(p)
       if (first === 0) return s
@@ -302,7 +302,7 @@ function gsub(lua: Machine, L: State): number {
   let result = ''
   let copied = matcher.start
   let count = 0
-  for (let from = copied; count < most; ) {
+  for (let from = copied; count < most;) {
     const found = matcher.search(from, true)
     if (found === undefined) break
     const [s, end] = found

@@ -136,7 +136,7 @@ export class ResultReader {
     const isMap = has('map', luaType.table)
     if (!isMap && !has('set', luaType.table)) return undefined
     const items: Reply[] = []
-    for (lua.api.lua_pushnil(L); lua.api.lua_next(L, -2); ) {
+    for (lua.api.lua_pushnil(L); lua.api.lua_next(L, -2);) {
       lua.api.lua_pushvalue(L, -2)
       items.push(this.pop(L, depth))
       if (isMap) items.push(this.pop(L, depth))

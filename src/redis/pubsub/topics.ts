@@ -155,7 +155,7 @@ function* filterByGlob<T>(
   const found: T[] = []
   // The loop is in a plain function, which the compiler optimizes better than a generator.
   const step = (): boolean => {
-    for (let comparisons = 0; comparisons < comparisonsPerStep; ) {
+    for (let comparisons = 0; comparisons < comparisonsPerStep;) {
       const { done, value } = items.next()
       if (done) return false
       const [pattern, text] = [patternOf(value), textOf(value)]

@@ -181,7 +181,7 @@ export class Executor {
     this.#limits = spareBytes < 0 ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
     if (apps !== undefined) this.#setApps(apps)
     this.#long.beginPass(input)
-    for (const reader = new Reader(messages); reader.hasMore; ) {
+    for (const reader = new Reader(messages); reader.hasMore;) {
       const stream = reader.uint()
       const operations = new Reader(reader.field())
       while (operations.hasMore) this.#receive(stream, readOperation(operations))

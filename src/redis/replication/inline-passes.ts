@@ -222,7 +222,7 @@ function readSmallWrites(
   for (const { stream, operations } of messages) {
     bytes += operations.length
     if (bytes > messageBytesMax) return undefined
-    for (const reader = new Reader(operations); reader.hasMore; ) {
+    for (const reader = new Reader(operations); reader.hasMore;) {
       const operation = readOperation(reader)
       if (operation.type === 'counts') counts.push(operation)
       else if (operation.type === 'batch' && mayRunInline(operation)) {

@@ -325,7 +325,7 @@ export class Sessions {
   #receive(answers: Bytes): void {
     try {
       if (this.#silentTicks > 0 && this.#deps.isFollowing()) this.#silentTicks = 0
-      for (const reader = new Reader(answers); reader.hasMore; ) {
+      for (const reader = new Reader(answers); reader.hasMore;) {
         const answer = readAnswer(reader)
         if (answer.id === fenceId) return this.#restart()
         if (answer.id === pauseId) this.#resumeLater(answer.retry[0] ?? '')

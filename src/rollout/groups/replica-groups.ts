@@ -81,7 +81,7 @@ export class ReplicaGroups {
   async waitForOthers(volume: string, users: readonly FnRoute[]): Promise<void> {
     if (this.routesWith(users).length === 0) return
     const { clock, readBarrier } = this.#deps.cluster
-    for (const untilMs = clock.monotonicMs() + rolloutMsMax; clock.monotonicMs() < untilMs; ) {
+    for (const untilMs = clock.monotonicMs() + rolloutMsMax; clock.monotonicMs() < untilMs;) {
       await readBarrier.linearize()
       if (awaitedByPause(await this.read(users), volume).length === 0) return
       await sleep(clock, pollMs)

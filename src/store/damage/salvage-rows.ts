@@ -139,7 +139,7 @@ async function copyRows(machine: Machine, from: string, to: string, keeps: RowFi
     const copy = (key: string, record: Buffer): void => {
       if (keeps(key, record)) records.putSync(key, record)
     }
-    for (const scan = newScan(machine, from, new Set()); scan.pending.length > 0; ) {
+    for (const scan = newScan(machine, from, new Set()); scan.pending.length > 0;) {
       records.transactionSync(() => void continueScan(scan, partBytes, copy))
     }
     if (machine === 'queue' && records.doesExist(queuePosition)) {

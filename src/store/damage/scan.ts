@@ -57,7 +57,7 @@ export function continueScan(
   onRow?: (key: string, record: Buffer) => void,
 ): Scan {
   return withFile(scan, file => {
-    for (let bytes = 0; bytes < bytesMax; ) {
+    for (let bytes = 0; bytes < bytesMax;) {
       const subtree = scan.pending.pop()
       if (subtree === undefined) break
       try {

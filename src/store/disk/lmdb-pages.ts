@@ -37,7 +37,7 @@ export function readTree(file: number): Tree {
   const readMetas = () => [read(file, 0, metaBytes), read(file, pageBytes, metaBytes)] as const
   let [first, second] = readMetas()
   // Another thread may be writing one of them.
-  for (let again = readMetas(); !first.equals(again[0]) || !second.equals(again[1]); ) {
+  for (let again = readMetas(); !first.equals(again[0]) || !second.equals(again[1]);) {
     ;[first, second] = again
     again = readMetas()
   }

@@ -142,7 +142,7 @@ export class LogTree {
   read(fromIndex: number, endIndex: number, bytesMax: number): Entry[] {
     const read: Entry[] = []
     let bytes = 0
-    for (let index = fromIndex; index < endIndex; ) {
+    for (let index = fromIndex; index < endIndex;) {
       const segment = this.#segments[this.#segmentAt(index)]
       assert(segment !== undefined, 'segments have no gaps')
       const { entries } = this.#segment(segment)

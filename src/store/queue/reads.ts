@@ -87,7 +87,7 @@ export class QueueReads {
     // An earlier leader's clock may have been ahead, and its calls are due by that clock.
     const untilMs = Math.max(nowMs, this.totals.nowMs)
     const found: DueCall[] = []
-    for (let from = after === '' ? start : `${after} `; found.length < max; ) {
+    for (let from = after === '' ? start : `${after} `; found.length < max;) {
       const count = max - found.length
       const keys = rows.keys(due, start, from, count)
       for (const key of keys) {
@@ -145,7 +145,7 @@ export class QueueReads {
   }
 
   *#keysOf(table: Table<unknown>): Generator<string> {
-    for (let from = ''; ; ) {
+    for (let from = ''; ;) {
       const keys = this.#rows().keys(table, '', from, pageMax)
       yield* keys
       if (keys.length < pageMax) return

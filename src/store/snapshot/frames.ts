@@ -18,7 +18,7 @@ export async function* framesOf(
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const file = await open(path, 'r')
   try {
-    for (let offset = fromOffset; ; ) {
+    for (let offset = fromOffset; ;) {
       const frame = new Uint8Array(headerBytes + frameBytesTarget)
       const { bytesRead } = await file.read(frame, headerBytes, frameBytesTarget, offset)
       if (bytesRead === 0) return
@@ -46,7 +46,7 @@ export async function* contentsOf(
   /** Bytes of the current frame received so far, including its header. */
   let have = 0
   for await (const chunk of stream) {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const isHeader = have < headerBytes
       const target = isHeader ? header : contents
       const from = isHeader ? have : have - headerBytes

@@ -171,7 +171,7 @@ async function finishInstall(
 
 async function applyRemaining(log: JournaledLog, machine: StateMachine): Promise<void> {
   const { confState } = machine
-  for (let index = machine.appliedIndex + 1; index <= log.lastIndex; ) {
+  for (let index = machine.appliedIndex + 1; index <= log.lastIndex;) {
     const entries = log.read(index, readBytesMax)
     // Configuration changes are ignored, since this node is about to become the only member.
     await applyWithRetry(

@@ -94,7 +94,7 @@ function* locateSections(
   source: number,
 ): Generator<{ section: Section; at: number; bytes: number }> {
   const { size } = fstatSync(source)
-  for (let at = databaseBytesOf(source); at !== size; ) {
+  for (let at = databaseBytesOf(source); at !== size;) {
     const head = Buffer.alloc(markerBytes + lengthBytes)
     readSync(source, head, 0, head.length, at)
     const section = sections.find(name => markers[name] === head.toString('latin1', 0, markerBytes))
@@ -130,10 +130,10 @@ function databaseBytesOf(file: number): number {
 
 function copy(source: number, from: number, target: number, to: number, size: number): void {
   const chunk = Buffer.allocUnsafe(chunkBytes)
-  for (let bytes = 0; bytes < size; ) {
+  for (let bytes = 0; bytes < size;) {
     const count = readSync(source, chunk, 0, Math.min(chunkBytes, size - bytes), from + bytes)
     if (count === 0) throw invalid('a section is truncated')
-    for (let at = 0; at < count; ) at += writeSync(target, chunk, at, count - at, to + bytes + at)
+    for (let at = 0; at < count;) at += writeSync(target, chunk, at, count - at, to + bytes + at)
     bytes += count
   }
 }

@@ -128,7 +128,7 @@ export async function* entriesOfExcerpt(
       yield* slicesOf(await reader.part(path, number))
     }
   }
-  for (let afterPath: string | undefined = ''; afterPath !== undefined; ) {
+  for (let afterPath: string | undefined = ''; afterPath !== undefined;) {
     const batch: ExcerptEntry[] = await reader.entriesAfter(afterPath)
     for (const entry of batch) {
       const { type, mode, uid, gid, modifiedMs, bytes: size = 0, target } = entry.attributes

@@ -26,7 +26,7 @@ export async function writeSparseFile(
         await admit?.(admittedBytes)
       }
       admittedBytes -= end - start
-      for (let at = start; at < end; ) {
+      for (let at = start; at < end;) {
         at += (await file.write(chunk, at, end - at, offset + at)).bytesWritten
       }
     }
@@ -45,7 +45,7 @@ export async function writeSparseFile(
  */
 function rangesWithData(chunk: Buffer, offset: number): [start: number, end: number][] {
   const ranges: [start: number, end: number][] = []
-  for (let start = 0; start < chunk.length; ) {
+  for (let start = 0; start < chunk.length;) {
     const end = Math.min(chunk.length, start + blockBytes - ((offset + start) % blockBytes))
     if (!chunk.subarray(start, end).equals(zeros.subarray(0, end - start))) {
       const last = ranges.at(-1)

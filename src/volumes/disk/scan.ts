@@ -147,7 +147,7 @@ export class Scan {
   #readFile(fd: number, bytes: number, path: string, formerPath: string): void {
     const catalog = this.#catalog
     const unseen = new Set(catalog.partNumbersOf(path))
-    for (let offset = nextDataOffset(fd, 0); offset < bytes; ) {
+    for (let offset = nextDataOffset(fd, 0); offset < bytes;) {
       const number = Math.floor(offset / partBytes)
       const start = number * partBytes
       const old = catalog.part(formerPath, number)
@@ -179,7 +179,7 @@ export class Scan {
     const before = decodeExtents(old?.extents)
     const chunks: (PackRange | undefined)[] = []
     const hashes = new BigUint64Array(Math.ceil((end - start) / chunkBytes))
-    for (let offset = nextDataOffset(fd, start); offset < end; ) {
+    for (let offset = nextDataOffset(fd, start); offset < end;) {
       offset -= offset % chunkBytes
       const length = readFully(fd, block.subarray(0, Math.min(block.length, end - offset)), offset)
       for (let at = 0; at < length; at += chunkBytes) {

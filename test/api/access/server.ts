@@ -120,7 +120,7 @@ export function treeOf(files: Readonly<Record<string, string>>) {
   ])
   function framesOf(ids: readonly string[]): Uint8Array {
     const frames: Uint8Array[] = []
-    for (let cursor = { at: 0, offset: 0 }; cursor.at < ids.length; ) {
+    for (let cursor = { at: 0, offset: 0 }; cursor.at < ids.length;) {
       const { block, next } = packBlock(ids, cursor, id => objects.get(id) as Uint8Array)
       frames.push(frameOf(Bun.zstdCompressSync(block)))
       cursor = next
@@ -138,7 +138,7 @@ export async function uploadTree(
   withheld = '',
 ) {
   const asked: string[] = []
-  for (let ids: string[] = []; ; ) {
+  for (let ids: string[] = []; ;) {
     const line = `POST /fnd/v1/trees/${tree.hash}`
     const { missing } = await server.ok(line, tree.framesOf(ids), {}, token)
     asked.push(...missing)

@@ -141,7 +141,7 @@ test('pagination skips none of several triggers with the same name', async () =>
     await create({ ...fields, name: `z${fn}` })
   }
   const names: string[] = []
-  for (let cursor: string | undefined = ''; cursor !== undefined; ) {
+  for (let cursor: string | undefined = ''; cursor !== undefined;) {
     const path = `/v2/triggers?app_id=${app}&per_page=2&cursor=${cursor}`
     const { body } = await api.call('GET', path)
     names.push(...body.items.map((item: { name: string }) => item.name))

@@ -65,7 +65,7 @@ class Node {
   }
 
   run(ms: number): this {
-    for (const endMs = this.nowMs + ms; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + ms; this.nowMs < endMs;) {
       this.nowMs += stepMs
       for (const [id, instance] of [...this.instances]) this.#advance(id, instance)
       if (this.nowMs % sweepMs === 0) this.pool.tick(this.nowMs)

@@ -99,7 +99,7 @@ function simulate(load: Load): Outcome {
   }
   for (const atMs of load.arrivalsMs) events.add(atMs, arrive)
   for (let caller = 0; caller < (load.callers ?? 0); caller += 1) events.add(0, arrive)
-  for (let tickMs = sweepMs; ; ) {
+  for (let tickMs = sweepMs; ;) {
     const event = events.next()
     if (event === undefined || event.atMs > load.untilMs) break
     for (; tickMs <= event.atMs; tickMs += sweepMs) {

@@ -70,7 +70,7 @@ export class Peer extends MemoryTransport {
   /** Sends frames, and waits until the server has nothing more to do. */
   async exchange(...frames: Uint8Array[]): Promise<void> {
     this.feed(...frames)
-    for (let quiet = 0; quiet < 3; ) {
+    for (let quiet = 0; quiet < 3;) {
       const before = this.frames.length
       await nextTurn()
       const isReading = this.isPaused && this.state === 'open'

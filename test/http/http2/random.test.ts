@@ -86,7 +86,7 @@ test('an upload stops while it is not read, and then arrives whole', async () =>
     const room = () => Math.min(65_536 + peer.granted(1), 65_535 + peer.granted(0), noise.length)
     const sendAllowed = async () => {
       for (await peer.exchange(); sent < room(); await peer.exchange()) {
-        for (const limit = room(); sent < limit; ) {
+        for (const limit = room(); sent < limit;) {
           const end = Math.min(limit, sent + (sizes[count++ % (sizes.length + 1)] ?? 16_384))
           peer.feed(data(1, noise.subarray(sent, end), end === noise.length))
           sent = end

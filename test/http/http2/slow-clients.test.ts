@@ -14,7 +14,7 @@ async function upload(peer: Peer, length: number): Promise<{ sent: number; trips
   let [sent, trips] = [0, 0]
   peer.feed(headers(1, [...get, ['content-length', String(length)]], false))
   for (; sent < allowed(); trips++) {
-    for (const limit = allowed(); sent < limit; ) {
+    for (const limit = allowed(); sent < limit;) {
       const piece = zeros.subarray(0, limit - sent)
       sent += piece.length
       peer.feed(data(1, piece, sent === length))

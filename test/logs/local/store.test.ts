@@ -224,7 +224,7 @@ test('pages return each line of interleaved parts once, in order', () => {
           }
         })
         const seen: number[] = []
-        for (let range: Range | undefined = { after: 0, before: 100 }; range !== undefined; ) {
+        for (let range: Range | undefined = { after: 0, before: 100 }; range !== undefined;) {
           const plan = planPage(parts, range, isBackward)
           const scan = new PageScan({ filter: {}, range: plan.range, isBackward, linesMax })
           for (const part of plan.parts) if (scan.needs(part)) scan.add(part, part.block.bytes())

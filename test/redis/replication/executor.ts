@@ -88,7 +88,7 @@ export function openExecutor(options: ExecutorOptions = {}) {
     return id
   }
   const receive = (stream: number, answers: string, isLogged = false) => {
-    for (const reader = new Reader(answers); reader.hasMore; ) {
+    for (const reader = new Reader(answers); reader.hasMore;) {
       const answer = readAnswer(reader)
       if (isLogged) logged.push(answer.id)
       if (answer.id === pauseId) pauses.push([stream, answer.retry[0]])

@@ -23,7 +23,7 @@ function openLeader({ allowsInline = true, appBytes = limits.appBytes } = {}) {
   const soon = (run: () => void) => void tasks.push(run)
   const answers = new Map<number, ReturnType<typeof readAnswer>>()
   const receive = (bytes: string) => {
-    for (const reader = new Reader(bytes); reader.hasMore; ) {
+    for (const reader = new Reader(bytes); reader.hasMore;) {
       const answer = readAnswer(reader)
       answers.set(answer.id, answer)
     }

@@ -158,7 +158,7 @@ test('it trips watches and wakes waiters, and may itself watch or wait', () => {
 
 test('a committed slice that cannot be read stops only its app', () => {
   const { stored, replies, send, pass } = openFilled()
-  for (const id = send('a', [pop]); !replies.has(id); ) pass()
+  for (const id = send('a', [pop]); !replies.has(id);) pass()
   stored.get = key => {
     if (key.startsWith('\x01w\0')) throw new TypeError('injected')
     return stored.rows.get(key)
@@ -214,7 +214,7 @@ test('on a full disk a large committed change waits, and a small one completes',
   const first = openExecutor()
   first.run('a', setPage)
   first.run('b', `ZADD z ${members}`)
-  for (const id = first.send('a', [copyPages]); !first.replies.has(id); ) first.pass()
+  for (const id = first.send('a', [copyPages]); !first.replies.has(id);) first.pass()
   const { replies, send, pass, run } = openExecutor({ ...small, stored: first.stored })
   send('b', [pop])
   const [own, other] = [send('a', ['DBSIZE']), send('b', ['ZCARD z'])]
@@ -249,7 +249,7 @@ test('an app has one thread at most, also after a request was cancelled', () => 
 
 test('a committed slice that is missing stops its app until a flush', () => {
   const { stored, replies, send, pass } = openFilled()
-  for (const id = send('a', [pop]); !replies.has(id); ) pass()
+  for (const id = send('a', [pop]); !replies.has(id);) pass()
   const last = [...stored.keys('\x01w', '\x01x', false)].at(-1)
   stored.replace(new Map([...stored.rows].filter(([key]) => key !== last)))
   const next = openExecutor({ stored })
@@ -261,7 +261,7 @@ test('a committed slice that is missing stops its app until a flush', () => {
 test('a waiter gets what was committed before its deadline', () => {
   const { clock, replies, send, pass } = openFilled({ ...small, passBytes: 1 })
   const waiter = send('a', ['BZPOPMIN copy 1'])
-  for (const id = send('a', ['COPY z copy']); !replies.has(id); ) pass()
+  for (const id = send('a', ['COPY z copy']); !replies.has(id);) pass()
   while (pass()) clock.ms += 1000
   expect(replies.get(waiter)?.[0]).toContain('m0')
 })

@@ -225,7 +225,7 @@ export class ControlSimulation implements ControlWorld, Disposable {
       if (world.violation !== undefined) throw world.violation
       oracle.check()
     }
-    for (const endMs = world.nowMs + ms; world.nowMs < endMs; ) {
+    for (const endMs = world.nowMs + ms; world.nowMs < endMs;) {
       afterEvent()
       world.runUntil(world.nowMs + 500, afterEvent)
       for (const node of cluster.up) {

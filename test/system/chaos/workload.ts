@@ -232,7 +232,7 @@ export class Workload {
   /** Names of this workload's apps, as a member lists them. */
   async #names(member: Member): Promise<Set<string>> {
     const names = new Set<string>()
-    for (let cursor = ''; ; ) {
+    for (let cursor = ''; ;) {
       const query = cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`
       const page = await member.request('GET', `/v2/apps?per_page=100${query}`, {
         headers: { 'fnd-consistency': 'linear' },

@@ -224,7 +224,7 @@ test.each<[string, () => unknown, () => unknown]>([
   strangers.defer(async () => void (await start()))
   await removeSilently(db)
   // The daemon gives out the lowest free address, so some strangers only fill gaps.
-  for (let address = ''; address !== db.address; ) {
+  for (let address = ''; address !== db.address;) {
     const options = { Image: 'lines:1', Cmd: ['node', 'line-server.js'], Env: ['RESPONSE=other'] }
     const stranger = await stack.daemon.docker.createContainer(options)
     strangers.defer(() => stranger.remove({ force: true }))

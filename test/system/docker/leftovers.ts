@@ -103,7 +103,7 @@ export function killContainers(dir: string): void {
     command.includes('containerd-shim') && command.includes(`${dir}/`)
   const inside = new Set(all.filter(isShim).map(({ pid }) => pid))
   const shims = new Set(inside)
-  for (let before = -1; before !== inside.size; ) {
+  for (let before = -1; before !== inside.size;) {
     before = inside.size
     for (const { pid, parent } of all) if (inside.has(parent)) inside.add(pid)
   }

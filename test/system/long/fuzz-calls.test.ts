@@ -161,13 +161,13 @@ function mutated(text: string): string {
 /** Sends in pieces, and returns what was received until the server closed or went idle. */
 async function exchange(text: string, quietMs = 20): Promise<string> {
   using connection = new RawConnection(fnd.port)
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const take = random() < 0.7 ? text.length : 1 + below(100)
     connection.send(text.slice(at, at + take))
     at += take
     if (at < text.length) await Bun.sleep(0)
   }
-  for (let length = -1; !connection.isEnded && connection.text.length !== length; ) {
+  for (let length = -1; !connection.isEnded && connection.text.length !== length;) {
     length = connection.text.length
     await Bun.sleep(quietMs)
   }

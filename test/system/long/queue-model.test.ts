@@ -103,7 +103,7 @@ const openQueue = (records: MemoryRecords) =>
 function idsOf(db: QueueDb, fnId: string, nowMs: number): string[] {
   const queue = new QueueReads(db)
   const found: string[] = []
-  for (let after = ''; ; ) {
+  for (let after = ''; ;) {
     const piece = queue.due(fnId, nowMs, 2, after)
     for (const { id: each } of piece) found.push(each)
     after = piece.at(-1)?.position ?? ''

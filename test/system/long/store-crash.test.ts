@@ -65,7 +65,7 @@ async function replayedHash(dataDir: string): Promise<string | undefined> {
   const log = await openLog(dir)
   using db = new StateDb(':memory:')
   if (log.firstIndex > 1) return undefined
-  for (let index = 1; index <= log.lastIndex; ) {
+  for (let index = 1; index <= log.lastIndex;) {
     const entries = log.read(index, 1e6)
     db.apply(entries)
     index += entries.length

@@ -98,7 +98,7 @@ async function breakStandby({ site, ledger, roles }: Scene, setting: string): Pr
   const draining = drained.machine.run(`fnd nodes drain ${drained.name}`).finally(() => {
     hasDrained = true
   })
-  for (const untilMs = performance.now() + reportedMsMin; performance.now() < untilMs; ) {
+  for (const untilMs = performance.now() + reportedMsMin; performance.now() < untilMs;) {
     await Bun.sleep(5000)
     assert(await isReported(), `the restart of ${name} has cleared its report`)
     assert(!hasDrained, `the drain has not waited for ${name}`)

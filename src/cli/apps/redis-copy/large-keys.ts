@@ -40,7 +40,7 @@ async function* scanPages(source: Source, command: string, key: Bytes): AsyncGen
 
 async function* listPages(source: Source, { key, length }: LargeKey): AsyncGenerator<Args> {
   const read = source.pager()
-  for (let start = 0; start < length; ) {
+  for (let start = 0; start < length;) {
     const page = await read(count => ['LRANGE', key, String(start), String(start + count - 1)])
     if (page.length === 0) return
     yield page.map(textOf)

@@ -56,7 +56,7 @@ export class ReplyReader {
   }
 
   feed(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       at = this.#bulkLeft > 0 ? this.#readBulk(chunk, at) : this.#readLine(chunk, at)
     }
   }

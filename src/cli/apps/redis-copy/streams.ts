@@ -153,7 +153,7 @@ async function* entryCommands(
   entries: Cursor<StreamEntry>,
   pendingByGroup: ReadonlyMap<Bytes, Cursor<Pending>>,
 ): AsyncGenerator<Args> {
-  for (let isEmpty = true; ; ) {
+  for (let isEmpty = true; ;) {
     let id = await entries.nextId()
     for (const cursor of pendingByGroup.values()) {
       const pendingId = await cursor.nextId()

@@ -93,7 +93,7 @@ async function redraw(
   read: () => Promise<Top>,
   window: string,
 ): Promise<never> {
-  for (let top = first, warning = ''; ; ) {
+  for (let top = first, warning = ''; ;) {
     const missing = top.missing_nodes.join(', ')
     const time = new Date(top.until).toLocaleTimeString()
     const status = warning || (missing && `incomplete: no response from node ${missing}`)

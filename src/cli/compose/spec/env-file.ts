@@ -30,7 +30,7 @@ export function parseEnvFiles(
   for (const { path, text: given, isRaw } of files) {
     const text = withLineFeeds(given)
     const pattern = new RegExp(String.raw`\s+|#[^\n]*|${isRaw ? rawStatement : statement}`, 'muy')
-    for (let line = 1; pattern.lastIndex < text.length; ) {
+    for (let line = 1; pattern.lastIndex < text.length;) {
       const found = pattern.exec(text)
       if (found === null) {
         reading.refusals.add(`${path}:${line}: write NAME=value, and close each quote`)

@@ -49,7 +49,7 @@ async function waitForOldVersions({ client }: Session, appName: string): Promise
     const ids = (failed.length > 0 ? await listFns(client, app_id) : [])
       .filter(({ id, annotations }) => failed.includes(id) && annotations?.[filesSetting])
       .map(({ id }) => id)
-    for (const untilMs = performance.now() + oldStartMsMax; ids.length > 0; ) {
+    for (const untilMs = performance.now() + oldStartMsMax; ids.length > 0;) {
       const states = await listServices(client, ids)
       const isOver = states.every(({ state }) => state !== 'starting' && state !== 'down')
       if (isOver || performance.now() > untilMs) return

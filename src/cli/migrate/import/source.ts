@@ -81,7 +81,7 @@ async function listOf<T>(
 ): Promise<T[] | undefined> {
   const items: T[] = []
   const seen = new Set<string>()
-  for (let cursor = ''; !seen.has(cursor); ) {
+  for (let cursor = ''; !seen.has(cursor);) {
     seen.add(cursor)
     const query = new URLSearchParams({ per_page: '100', cursor })
     const page = await get(source, `${path}${path.includes('?') ? '&' : '?'}${query}`)

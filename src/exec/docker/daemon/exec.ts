@@ -14,7 +14,7 @@ export async function waitForExecPid(
   execId: string,
   hasReacted: () => boolean,
 ): Promise<number> {
-  for (const untilMs = performance.now() + spawnMsMax; performance.now() < untilMs; ) {
+  for (const untilMs = performance.now() + spawnMsMax; performance.now() < untilMs;) {
     const state = await engine.request(docker => docker.getExec(execId).inspect())
     if (state.Pid > 0) return state.Pid
     if (!state.Running && state.ExitCode !== null && hasReacted()) break

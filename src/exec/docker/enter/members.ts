@@ -22,7 +22,7 @@ export function membersOf(
   const others = all.filter(({ session }) => session !== initSession)
   const pids = new Set<number>()
   const known = new Set(sessions)
-  for (let before = -1; before !== pids.size; ) {
+  for (let before = -1; before !== pids.size;) {
     before = pids.size
     for (const { pid, parentPid, session, isMarked } of others) {
       if (!isMarked && !known.has(session) && !pids.has(parentPid)) continue

@@ -77,7 +77,7 @@ export class HpackDecoder {
       if (this.#capacity > tableBytesMax) throw malformed('too large a table')
       this.#evict()
     }
-    for (let left = bytesMax; this.#at < to; ) {
+    for (let left = bytesMax; this.#at < to;) {
       const field = this.#readField()
       left -= field.size
       if (left < 0) throw new ConnectionError('calmDown', 'the request head is too large')
@@ -161,7 +161,7 @@ export function encodeHead(into: Buffer, start: number, status: number, lines: s
   const statusIndex = 8
   into[start] = statusIndex
   let at = writeText(into, start + 1, String(status), 0, 3)
-  for (let from = 0; from < lines.length; ) {
+  for (let from = 0; from < lines.length;) {
     const colon = lines.indexOf(':', from)
     const end = lines.indexOf('\r', colon)
     assert(colon > from && end > colon, 'a response has valid header lines')

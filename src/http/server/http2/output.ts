@@ -123,7 +123,7 @@ export class Output {
 
   readonly #flush = (): void => {
     try {
-      for (let count = 0; count < batchesMax && this.#writeBatch(); ) count += 1
+      for (let count = 0; count < batchesMax && this.#writeBatch();) count += 1
       this.#isScheduled = false
       if (this.#frames.length + this.#ready.length > 0) this.#schedule()
     } catch (error) {

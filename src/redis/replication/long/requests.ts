@@ -287,7 +287,7 @@ export class LongRequests {
     space.bytes = output.usedBytes
     spaces.touch(space)
     if (output.isFlush) return interests.changed(appId)
-    for (const keys = new Reader(textOf(output.changedKeys)); keys.hasMore; ) {
+    for (const keys = new Reader(textOf(output.changedKeys)); keys.hasMore;) {
       interests.changed(appId, keys.field())
     }
   }

@@ -36,7 +36,7 @@ const readAheadBytesMax = 64 * 1024 * 1024
 async function readIfComplete(reader: Reader): Promise<OutgoingBody> {
   const waited = new Promise<undefined>(resolve => setImmediate(() => resolve(undefined)))
   const chunks: Uint8Array[] = []
-  for (let bytes = 0; ; ) {
+  for (let bytes = 0; ;) {
     const next = reader.read()
     const result = await Promise.race([next, waited])
     if (result?.done) return Buffer.concat(chunks)

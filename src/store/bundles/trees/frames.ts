@@ -83,7 +83,7 @@ function readRange(content: ObjectContent, offset: number, into: Uint8Array): vo
   }
   const fd = openSync(content.file, 'r')
   try {
-    for (let at = 0; at < into.length; ) {
+    for (let at = 0; at < into.length;) {
       const count = readSync(fd, into, at, into.length - at, offset + at)
       if (count === 0) throw new Error(`${content.file} changed while it was read`)
       at += count
@@ -95,7 +95,7 @@ function readRange(content: ObjectContent, offset: number, into: Uint8Array): vo
 
 /** Throws `FndError`. */
 export function* partsOf(block: Buffer): Generator<Part> {
-  for (let at = 0; at < block.length; ) {
+  for (let at = 0; at < block.length;) {
     const start = at + headerBytes
     const end = start + (start > block.length ? 0 : block.readUInt32BE(at + 45))
     if (end > block.length) throw invalid('a block ends inside an object')
@@ -120,7 +120,7 @@ export async function* splitFrames(chunks: Frames): AsyncGenerator<Uint8Array> {
   let filled = 0
   let isLength = true
   for await (const chunk of chunks) {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const piece = chunk.subarray(at, at + wanted.length - filled)
       wanted.set(piece, filled)
       filled += piece.length
@@ -174,7 +174,7 @@ export async function* framesOf(
     throw invalid(`the server asked for object ${id}, which is not in the bundle`)
   }
   const queue: { compressed: Promise<Uint8Array>; contentBytes: number }[] = []
-  for (let cursor: Cursor = { at: 0, offset: 0 }; ; ) {
+  for (let cursor: Cursor = { at: 0, offset: 0 }; ;) {
     while (cursor.at < ids.length && queue.length < compressingMax) {
       const { block, next, contentBytes } = packBlock(ids, cursor, contentOf)
       queue.push({ compressed: Bun.zstdCompress(block, compression), contentBytes })

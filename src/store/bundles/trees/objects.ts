@@ -97,8 +97,7 @@ function writeAt(path: string, flags: number, { id, offset, data }: Part): void 
   try {
     // The mode passed to `open` would be reduced by the umask.
     fchmodSync(fd, modeOf(id))
-    for (let at = 0; at < data.length; )
-      at += writeSync(fd, data, at, data.length - at, offset + at)
+    for (let at = 0; at < data.length;) at += writeSync(fd, data, at, data.length - at, offset + at)
   } finally {
     closeSync(fd)
   }

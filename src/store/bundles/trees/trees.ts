@@ -99,7 +99,7 @@ export class Trees implements AsyncDisposable {
 
   /** Yields objects as frames. The same ids always give the same bytes. */
   async *read(ids: readonly string[]): AsyncGenerator<Uint8Array> {
-    for (let cursor: Cursor = { at: 0, offset: 0 }; cursor.at < ids.length; ) {
+    for (let cursor: Cursor = { at: 0, offset: 0 }; cursor.at < ids.length;) {
       const some = ids.slice(cursor.at, cursor.at + idsMax)
       const { frame, next } = await this.#run(this.#reader, 'read', some, { ...cursor, at: 0 })
       cursor = { ...next, at: cursor.at + next.at }

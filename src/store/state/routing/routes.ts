@@ -336,7 +336,7 @@ function* pages(
 ): Generator<readonly Row[], void> {
   const sql = `SELECT * FROM ${table} WHERE id > ? ORDER BY id LIMIT ?`
   let after = ''
-  for (let limit = 1; ; ) {
+  for (let limit = 1; ;) {
     const page = rows.all(sql, after, limit)
     const last = page.at(-1)
     if (last === undefined) return

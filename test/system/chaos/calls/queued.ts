@@ -94,7 +94,7 @@ export async function runQueueRounds(cluster: Cluster, options: QueueRoundsOptio
     ...Array.from({ length: clients }, client),
   ])
   await cluster.waitUntilHealthy()
-  for (let left = Number.POSITIVE_INFINITY; left > 0; ) {
+  for (let left = Number.POSITIVE_INFINITY; left > 0;) {
     const before = left
     await until(async () => {
       await Bun.sleep(1000)

@@ -83,7 +83,7 @@ export class Traffic {
   }
 
   async #watch(member: Member): Promise<void> {
-    for (let missedPolls = 0; !this.#isStopped; ) {
+    for (let missedPolls = 0; !this.#isStopped;) {
       const response = await member.request('GET', '/readyz', { timeoutMs: pollTimeoutMs })
       missedPolls = response === undefined ? missedPolls + 1 : 0
       if (response?.status === 200) this.#ready.add(member)

@@ -24,7 +24,7 @@ export function flood() {
   })
   defer(() => stream.on('error', () => {}).destroy())
   async function outcome() {
-    for (let quietRounds = 0; quietRounds < 20; ) {
+    for (let quietRounds = 0; quietRounds < 20;) {
       const before = produced
       await sleep(25)
       quietRounds = produced > 0 && produced === before ? quietRounds + 1 : 0
