@@ -1,7 +1,7 @@
 /**
  * Points npm's link `fnd` to fnd.sh. package.json must name a Node script, because npm's shims on
  * Windows start the interpreter of its first line. Elsewhere the shell script is better: `sudo`
- * may not find Node, and before 22.15, Node cannot replace itself with another program.
+ * may not find Node.
  */
 import * as fs from 'node:fs'
 import { dirname, join, resolve } from 'node:path'

@@ -1,6 +1,6 @@
 /** Seeded properties of fnd's parsers. Each test writes a known value as text and reads it back. */
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { CliError } from '../src/base/cli-error.ts'
 import { FndError } from '../src/base/errors.ts'
 import { formatAddress, isHostPort, parseAddress, parseListen } from '../src/base/parse/address.ts'
@@ -38,16 +38,16 @@ describe('env files', () => {
     after: fc.constantFrom('', ' ', ' # "note"'),
   })
 
-  test('any value is read back, in any kind of quotes', () => {
+  test('any value is read back, in any kind of quotes', async () => {
     const property = fc.property(fc.array(entry), fc.constantFrom('\n', '\r\n'), (all, eol) => {
       const lines = all.map(one => one.before + one.name + one.equals + one.value[0] + one.after)
       const read: unknown = parseEnv('f', lines.join('\n').replaceAll('\n', eol), () => {})
       expect(read).toEqual(all.map(one => [one.name, one.value[1]]))
     })
-    fc.assert(property, seeded())
+    await fc.assert(property, seeded())
   })
 
-  test('any text is read, or refused with a line and without its values', () => {
+  test('any text is read, or refused with a line and without its values', async () => {
     const property = fc.property(textOf('\nA=', '\n', '=hush', ...' #\'"`\\'), text => {
       try {
         parseEnv('f', text, warning => expect(warning).not.toContain('hush'))
@@ -56,15 +56,15 @@ describe('env files', () => {
         expect(error.message).toMatch(/^f:\d+: (?!.*hush)/)
       }
     })
-    fc.assert(property, seeded())
+    await fc.assert(property, seeded())
   })
 })
 
-test('an exported value is deployed unchanged, whatever variables it seems to have', () => {
+test('an exported value is deployed unchanged, whatever variables it seems to have', async () => {
   const property = fc.property(textOf('${', '${A', ':-', ...'$A{}-?+a'), text => {
     expect(expandVariables('f', escapeVariables(text), { A: 'set' })).toBe(text)
   })
-  fc.assert(property, seeded(1000))
+  await fc.assert(property, seeded(1000))
 })
 
 describe('durations and sizes', () => {
@@ -75,31 +75,31 @@ describe('durations and sizes', () => {
     ms: parts.reduce((sum, [count, [, ms]]) => sum + count * ms, 0),
   }))
 
-  test('a duration is the sum of its parts', () => {
+  test('a duration is the sum of its parts', async () => {
     const property = fc.property(duration, ({ text, ms }) => {
       expect(parseDuration(text)).toBe(ms)
       expect(parseSeconds(text)).toBe(ms % 1000 === 0 ? ms / 1000 : undefined)
     })
-    fc.assert(property, seeded())
+    await fc.assert(property, seeded())
   })
 
-  test('decimal seconds are exact to the millisecond', () => {
+  test('decimal seconds are exact to the millisecond', async () => {
     const property = fc.property(fc.nat(), ms => {
       expect(parseDuration((ms / 1000).toFixed(3))).toBe(ms)
     })
-    fc.assert(property, seeded())
+    await fc.assert(property, seeded())
   })
 
-  test('a stray character anywhere makes a duration invalid', () => {
+  test('a stray character anywhere makes a duration invalid', async () => {
     const stray = fc.constantFrom(...'-+, eMwy\n')
     const property = fc.property(duration, fc.nat(), stray, ({ text }, place, character) => {
       const at = place % (text.length + 1)
       expect(parseDuration(text.slice(0, at) + character + text.slice(at))).toBeUndefined()
     })
-    fc.assert(property, seeded())
+    await fc.assert(property, seeded())
   })
 
-  test('a size is exact or refused', () => {
+  test('a size is exact or refused', async () => {
     const units = ['B', 'kb', 'MiB', ' GB', 'TiB']
     const property = fc.property(fc.nat(), between(0, 4), (count, power) => {
       const bytes = BigInt(count) * 1024n ** BigInt(power)
@@ -107,23 +107,23 @@ describe('durations and sizes', () => {
         bytes < 2n ** 53n ? Number(bytes) : undefined,
       )
     })
-    fc.assert(property, seeded())
+    await fc.assert(property, seeded())
   })
 })
 
 describe('addresses', () => {
   const host = fc.oneof(fc.ipV4(), fc.ipV6(), fc.stringMatching(/^[a-w][a-z\d]{0,9}\.example$/))
 
-  test('an address is read back, unless its port is too high', () => {
+  test('an address is read back, unless its port is too high', async () => {
     const property = fc.property(fc.record({ host, port: between(1, 70_000) }), address => {
       const text = formatAddress(address)
       const expected = address.port <= 65_535 ? address : undefined
       expect([parseAddress(text, 0), parseListen(text)]).toEqual([expected, expected])
     })
-    fc.assert(property, seeded())
+    await fc.assert(property, seeded())
   })
 
-  test('an accepted address means the same in a URL', () => {
+  test('an accepted address means the same in a URL', async () => {
     const parts = textOf('a', 'b.c', '[::1]', ':81', ...'[]:@/#?\\ 9')
     const property = fc.property(parts, text => {
       if (!isHostPort(text)) return
@@ -133,7 +133,7 @@ describe('addresses', () => {
         '/',
       ])
     })
-    fc.assert(property, seeded(1000))
+    await fc.assert(property, seeded(1000))
   })
 })
 
@@ -187,7 +187,7 @@ describe('cron', () => {
     return Number.POSITIVE_INFINITY
   }
 
-  test('the next start is the first minute that matches', () => {
+  test('the next start is the first minute that matches', async () => {
     const oneOf = (...values: number[]) =>
       fc.constantFrom(...values.map(one => ({ text: `${one}`, values: [one] })))
     // The ends of short months get extra weight.
@@ -207,10 +207,10 @@ describe('cron', () => {
       const expected = expectedStart(all, afterMs)
       expect([times.cron, nextStart(times, afterMs)]).toEqual([times.cron, expected])
     })
-    fc.assert(property, seeded(200))
+    await fc.assert(property, seeded(200))
   })
 
-  test('any text is a schedule that starts, or is refused with a reason', () => {
+  test('any text is a schedule that starts, or is refused with a reason', async () => {
     const part = textOf('MON', ...'*/-,?L#W0157').map(text => text.slice(0, 3) || '*')
     const property = fc.property(fc.array(part, { minLength: 4, maxLength: 6 }), parts => {
       const times = { cron: parts.join(' '), zone: 'UTC' }
@@ -218,7 +218,7 @@ describe('cron', () => {
       if (error === undefined) expect(nextStart(times, 0)).toBeWithin(1, 2 ** 53)
       else expect(error).toStartWith('has ')
     })
-    fc.assert(property, seeded(100))
+    await fc.assert(property, seeded(100))
   })
 })
 
@@ -252,7 +252,7 @@ describe('NDJSON', () => {
   test('a batch keeps every byte and digit', async () => {
     const calls = fc.array(fc.tuple(body, number, fc.boolean()), { minLength: 1, maxLength: 4 })
     const eol = fc.constantFrom('\n', '\r\n', '\n\n')
-    const property = fc.asyncProperty(calls, eol, between(5, 200), async (all, end, size) => {
+    const property = fc.property(calls, eol, between(5, 200), async (all, end, size) => {
       const lines = all.map(([{ field }, id, isFirst]) => {
         const headers = `"headers":{"x-id":${id}}`
         return isFirst ? `{${field},${headers}}` : `{${headers},${field}}`
@@ -267,7 +267,7 @@ describe('NDJSON', () => {
 
   test('a damaged batch is read or refused, and never with bytes replaced', async () => {
     const line = '{"body":{"a":["ä",1]},"headers":{"b":2},"delay":"1s"}\n{"body":"😀"}'
-    const property = fc.asyncProperty(fc.nat(), between(0, 255), async (at, byte) => {
+    const property = fc.property(fc.nat(), between(0, 255), async (at, byte) => {
       const bytes = Buffer.from(line)
       bytes[at % bytes.length] = byte
       try {
@@ -282,7 +282,7 @@ describe('NDJSON', () => {
   })
 
   test('a stream of lines is read back, wherever it is cut', async () => {
-    const property = fc.asyncProperty(fc.array(text), between(1, 50), async (values, size) => {
+    const property = fc.property(fc.array(text), between(1, 50), async (values, size) => {
       const bytes = Buffer.from(values.map(one => `\n${JSON.stringify(one)}\n`).join(''))
       expect(await Array.fromAsync(readJsonLines(inPieces(bytes, size)))).toEqual(values)
     })

@@ -304,6 +304,10 @@ describe('files', () => {
     })
   })
 
+  test('every random test awaits its property, because it could not fail otherwise', () => {
+    expect(programs.filter(path => /(?<!await )\bfc\.assert\(/.test(textOf(path)))).toEqual([])
+  })
+
   test('no line is longer than 100 columns', () => {
     // A string that begins early and fills its line cannot be broken by the formatter.
     const isString = (line: string) => /^.{0,30}(?:'[^']*'|"[^"]*"|`[^`]*`)[,)]*$/.test(line)
@@ -336,7 +340,8 @@ describe('files', () => {
   test('property tests take their seed from seed.ts', () => {
     const isSeeded = (path: string) => importsOf(path).some(({ from }) => from === 'test/seed.ts')
     const random = programs.filter(path => /\bfc\.assert\(/.test(textOf(path)))
-    expect(random.filter(path => !isSeeded(path))).toEqual([])
+    // The operator gets its seed from its caller, which is also a command.
+    expect(random.filter(path => !isSeeded(path))).toEqual(['test/system/operator/explore.ts'])
   })
 
   test('a suppressed lint rule gives a reason', () => {

@@ -22,7 +22,7 @@ jobs:
     # The system tests install Debian's packages, and create namespaces, cgroups and loop devices.
     # They also mount overlays, which cannot lie on the container's own overlay.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --init --cgroupns=host
       volumes:
         - /dev:/dev
@@ -68,7 +68,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - name: Build the client and a server
         run: |
           npm run build

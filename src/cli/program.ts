@@ -93,7 +93,9 @@ export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands
       writeOut: text => host.terminal.outputs.stdout.write(text),
       getOutHelpWidth: () => host.terminal.outputs.stdout.columns ?? 80,
       writeErr: text => host.terminal.note(text.trimEnd()),
-      outputError: (text, write) => {
+      outputError: (given, write) => {
+        // Commander lists excess arguments, but one of them may be a token or a password.
+        const text = given.replace(/(too many arguments.*? but got \d+): .*/s, '$1.\n')
         const complaint = text.trim().replace(/^error: /, '')
         const hint = usagePointerFor(program.args[0] ?? '', complaint)
         const failure = new CliError('usage', complaint, hint === undefined ? {} : { hint })

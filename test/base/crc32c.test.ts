@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { crc32c } from '../../src/base/crc32c.ts'
 import { seeded } from '../seed.ts'
 
@@ -26,8 +26,8 @@ describe('crc32c', () => {
     expect(crc32c(bytes)).toBe(expected)
   })
 
-  test('agrees with the definition, of the whole and of a part', () => {
-    fc.assert(
+  test('agrees with the definition, of the whole and of a part', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), fc.nat(100), fc.nat(100), (bytes, a, b) => {
         expect(crc32c(bytes)).toBe(slowCrc(bytes))
         const [start, end] = [Math.min(a, b, bytes.length), Math.min(Math.max(a, b), bytes.length)]

@@ -1,6 +1,6 @@
 /** The pure parts of `fnd service`. test/system runs the command under systemd. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { linux } from '../../src/cli/local/linux.ts'
 import { makeProgram } from '../../src/cli/program.ts'
 import {
@@ -58,9 +58,9 @@ test('an edit keeps other lines, and disables the other form of a changed variab
   )
 })
 
-test('any value is read back as it was written', () => {
+test('any value is read back as it was written', async () => {
   const value = fc.string({ unit: fc.constantFrom(...'a "\'\\$`#\n=&') })
-  fc.assert(
+  await fc.assert(
     fc.property(value, value, (A, B) => {
       const text = withSettings(withSettings('', { A: B, B }), { A })
       expect(parseSettings(text)).toEqual({ A, B })

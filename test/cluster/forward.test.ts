@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { FndError } from '../../src/base/errors.ts'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { type ForwardDeps, Forwarder, restampCommand } from '../../src/cluster/forward.ts'
@@ -56,7 +56,7 @@ function stampsOf(command: object): unknown[] {
   )
 }
 
-test('stamping a command of any kind changes nothing but its timestamps', () => {
+test('stamping a command of any kind changes nothing but its timestamps', async () => {
   const anything = fc.jsonValue({ maxDepth: 3 })
   const property = fc.property(fc.constantFrom(...allCommands), anything, (known, more) => {
     const sent = { ...known, more, list: [more, { atMs: 1 }] }
@@ -70,7 +70,7 @@ test('stamping a command of any kind changes nothing but its timestamps', () => 
     expect(untimed(stamped)).toBe(untimed(sent))
     expect(list).toEqual(sent.list)
   })
-  fc.assert(property, seeded())
+  await fc.assert(property, seeded())
 })
 
 const quiet = {

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: config refers to ports in this form
 /** The rules judge the state that a change leaves, by whichever way it is reached. */
 import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { inFieldWords } from '../../src/cli/project/field-words.ts'
 import { openServer } from '../api/access/server.ts'
 import { seeded } from '../seed.ts'
@@ -133,7 +133,7 @@ const states: fc.Arbitrary<Wanted> = fc.record({
 })
 
 test('every way to a state gives the same refusal or warnings', async () => {
-  const holds = fc.asyncProperty(states, async wanted => {
+  const holds = fc.property(states, async wanted => {
     const isRefused = wanted.memory > 256
     const first = `shop${apps + 1}`
     const verdicts: Record<string, Verdict> = {}

@@ -1,6 +1,6 @@
 /** However a service is deployed, it ends with the same runtime, status and exit code. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Fnd } from '../e2e/fnd.ts'
 import { seeded } from '../seed.ts'
 import { behaviours, deployBothWays, expectedEnd, type Sample } from './runtime-samples.ts'
@@ -20,7 +20,7 @@ const samples: fc.Arbitrary<Sample> = fc.record({
 })
 
 test('a sample ends in the same way as a directory and in a project', async () => {
-  const holds = fc.asyncProperty(samples, async sample => {
+  const holds = fc.property(samples, async sample => {
     const end = expectedEnd(sample)
     expect(await deployBothWays(fnd, sample)).toEqual({ directory: end, project: end })
   })

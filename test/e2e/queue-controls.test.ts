@@ -114,7 +114,7 @@ test('commands about the calls of a paused queue say that it is paused', async (
 test.each([
   ['calls retry 01KD9T4M2E7QW3ZB8R5N00A1X4', 'did you mean fnd calls redrive?'],
   ['schedules puase e2e/job', 'did you mean fnd schedules pause?'],
-  ['calls ls a b', "too many arguments for 'list'"],
+  ['calls ls a b', "too many arguments for 'list'. Expected 1 argument but got 2.\n"],
   ['deploy mail.js --no-check --timeout 10m', '--async-timeout'],
 ])('fnd %s is refused with %p', async (line, text) => {
   expect(await work.fails(line)).toContain(text)

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { limitFrom, seriesRange, windowRange } from '../../src/api/history/parameters.ts'
 import { noBacklog } from '../../src/history/backlogs.ts'
 import {
@@ -22,10 +22,10 @@ function figuresOf(latencies: readonly number[]): Figures {
   return tally.figures
 }
 
-test('percentiles of merged nodes are within 4.5% of the true ones', () => {
+test('percentiles of merged nodes are within 4.5% of the true ones', async () => {
   const latency = fc.integer({ min: -560, max: 2600 }).map(power => 2 ** (power / 100))
   const nodes = fc.array(fc.array(latency, { minLength: 1 }), { minLength: 1 })
-  fc.assert(
+  await fc.assert(
     fc.property(nodes, fc.constantFrom(0.5, 0.95, 0.99), (parts, share) => {
       const sent = parts.map(part => decodeFigures(encodeFigures(figuresOf(part))))
       const sorted = parts.flat().sort((a, b) => a - b)

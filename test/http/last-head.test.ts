@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { LastHead } from '../../src/http/client/last-head.ts'
 import { type ParsedResponseHead, parseHead } from '../../src/http/wire.ts'
 import { seeded } from '../seed.ts'
@@ -32,7 +32,7 @@ test('a caller that needs the header of the length gets only an equal head', () 
   expect(last.match(bytesOf(withLength(12)), true)?.headers).toContain('12')
 })
 
-test('a recognised head is what the parser would have made of it', () => {
+test('a recognised head is what the parser would have made of it', async () => {
   const length = fc.constantFrom('0', '7', '70', '007', '', '7 ', '7x', '-1', '1'.repeat(16))
   const line = fc.oneof(
     length.map(value => `Content-Length: ${value}`),
@@ -61,6 +61,6 @@ test('a recognised head is what the parser would have made of it', () => {
     )
   }
   const missing = fc.constantFrom(0, 0, 0, 1, 4, 5)
-  fc.assert(fc.property(head, changes, missing, check), seeded(5000))
+  await fc.assert(fc.property(head, changes, missing, check), seeded(5000))
   expect(tolerated).toBeGreaterThan(10)
 })

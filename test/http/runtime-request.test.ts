@@ -1,6 +1,6 @@
 /** The head that fnd sends to its runtime, and what the runtime makes of it. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type RuntimeHead, runtimeHead, triggerHead } from '../../src/http/client/runtime-head.ts'
 import { hopByHopNames } from '../../src/http/headers.ts'
 import { pairsOf } from '../../src/http/server/response.ts'
@@ -42,7 +42,7 @@ const triggers = fc.record({
     .map(([hasHost, rest]) => (hasHost ? { host: 'h', ...rest } : rest)),
 })
 
-test("a handler gets the caller's headers, whichever way the call has come", () => {
+test("a handler gets the caller's headers, whichever way the call has come", async () => {
   let asSentCount = 0
   const property = fc.property(triggers, ({ headers: sent, ...rest }) => {
     const trigger = { ...rest, fields: Object.entries(sent).flat() }
@@ -60,7 +60,7 @@ test("a handler gets the caller's headers, whichever way the call has come", () 
       expect(objectOf(call.contractHeaders)).toEqual(objectOf(fieldsOf(inContract + framing)))
     }
   })
-  fc.assert(property, seeded(1000))
+  await fc.assert(property, seeded(1000))
   expect(asSentCount).toBeGreaterThan(10)
 })
 

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { ServerRequest } from '../../src/http/server/request.ts'
 import type { ServerOptions } from '../../src/http/server/server.ts'
 import { seeded } from '../seed.ts'
@@ -57,32 +57,28 @@ describe.each<[string, Partial<ServerOptions>]>([
 
   test('pipelined requests keep their bodies and order, however they are split', async () => {
     const bodies = fc.array(fc.tuple(fc.stringMatching(/^[a-z]{1,40}$/), fc.boolean()))
-    const property = fc.asyncProperty(
-      bodies,
-      fc.integer({ min: 1, max: 300 }),
-      async (all, step) => {
-        const requests = all.map(([body, isChunked]) =>
-          isChunked
-            ? rawRequest(
-                'GET /',
-                chunked,
-                `${body.length.toString(16)};a=b\r\n${body}\r\n0\r\nsum: 1\r\n\r\n`,
-              )
-            : rawRequest('GET /', `content-length: ${body.length}\r\n`, `${body}\r\n`),
-        )
-        const text = requests.map(kept).join('') + rawRequest('GET /')
-        const { socket } = await open('')
-        const responses = readAll(socket)
-        for (let at = 0; at < text.length; at += step) {
-          socket.write(text.slice(at, at + step))
-          await new Promise(setImmediate)
-        }
-        expect((await responses).match(/(?<="GET",")\w*/g)?.slice()).toEqual([
-          ...all.map(([body]) => body),
-          '',
-        ])
-      },
-    )
+    const property = fc.property(bodies, fc.integer({ min: 1, max: 300 }), async (all, step) => {
+      const requests = all.map(([body, isChunked]) =>
+        isChunked
+          ? rawRequest(
+              'GET /',
+              chunked,
+              `${body.length.toString(16)};a=b\r\n${body}\r\n0\r\nsum: 1\r\n\r\n`,
+            )
+          : rawRequest('GET /', `content-length: ${body.length}\r\n`, `${body}\r\n`),
+      )
+      const text = requests.map(kept).join('') + rawRequest('GET /')
+      const { socket } = await open('')
+      const responses = readAll(socket)
+      for (let at = 0; at < text.length; at += step) {
+        socket.write(text.slice(at, at + step))
+        await new Promise(setImmediate)
+      }
+      expect((await responses).match(/(?<="GET",")\w*/g)?.slice()).toEqual([
+        ...all.map(([body]) => body),
+        '',
+      ])
+    })
     await fc.assert(property, seeded(25))
   })
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { MessageReader, opcodes } from '../../src/http/websocket/frames.ts'
 import { seeded } from '../seed.ts'
 
@@ -15,7 +15,7 @@ function serverFrame(first: number, payload: Buffer): Buffer {
   return Buffer.concat([Uint8Array.of(first, ...size), payload])
 }
 
-test('fragments with pings between them are joined, however the bytes are split', () => {
+test('fragments with pings between them are joined, however the bytes are split', async () => {
   const sizes = fc.array(fc.constantFrom(0, 1, 125, 126, 65_535, 65_536), { minLength: 1 })
   const property = fc.property(sizes, fc.integer({ min: 1, max: 5000 }), (lengths, step) => {
     const parts = lengths.map((length, at) => Buffer.alloc(length, `part ${at}`))
@@ -40,7 +40,7 @@ test('fragments with pings between them are joined, however the bytes are split'
     ]
     expect(read).toEqual([...once, ...once])
   })
-  fc.assert(property, seeded(50))
+  await fc.assert(property, seeded(50))
 })
 
 test.each([

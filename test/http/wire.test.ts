@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { ChunkedDecoder, headEnd, parseHead } from '../../src/http/wire.ts'
 import { seeded } from '../seed.ts'
 
@@ -53,8 +53,8 @@ describe('a response head', () => {
     test(`is refused: ${name}`, () => expect(parseHead(text)).toBe(fault as never))
   }
 
-  test('parsing any text gives a head or an error, and never throws', () => {
-    fc.assert(
+  test('parsing any text gives a head or an error, and never throws', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary-ascii' }), text => {
         parseHead(text)
         parseHead(`HTTP/1.1 200 OK\r\n${text}`)
@@ -65,8 +65,8 @@ describe('a response head', () => {
 })
 
 describe('the end of a head', () => {
-  test('is found at any position', () => {
-    fc.assert(
+  test('is found at any position', async () => {
+    await fc.assert(
       fc.property(fc.stringMatching(/^[\r\na]{0,30}$/), text => {
         const at = text.indexOf('\r\n\r\n')
         expect(headEnd(Buffer.from(text), 0)).toBe(at === -1 ? -1 : at + 4)
@@ -90,8 +90,8 @@ describe('a chunked body', () => {
     return { step, body, rest: decoder.rest }
   }
 
-  test('is decoded the same however it is split', () => {
-    fc.assert(
+  test('is decoded the same however it is split', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.string({ minLength: 1, unit: 'binary-ascii' }), { maxLength: 6 }),
         fc.array(fc.nat(200), { maxLength: 10 }),

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { FnLoad } from '../../src/exec/pool/fleet.ts'
 import { ClusterLoad } from '../../src/lb/cluster-load.ts'
 import { emptyLoad, type LoadReport } from '../../src/lb/load-report.ts'
@@ -20,8 +20,8 @@ const steps = fc.array(
   { maxLength: 20 },
 )
 
-test('a node that receives every report knows the load, whenever it joined', () => {
-  fc.assert(
+test('a node that receives every report knows the load, whenever it joined', async () => {
+  await fc.assert(
     fc.property(steps, fc.nat(20), (states, joinsAt) => {
       const reporter = new LoadReporter()
       const [first, later] = [new Map<string, FnLoad>(), new Map<string, FnLoad>()]

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { assignProcesses, type ProcessHost } from '../../src/lb/process-assignment.ts'
 import { seed } from '../seed.ts'
 
@@ -37,7 +37,7 @@ test('a process that is stopping is not replaced yet, and is no double', () => {
   expect(changesOf(workers(2), hosts)).toEqual([])
 })
 
-test(`one round places each process once, or no node has room for it (seed ${seed})`, () => {
+test(`one round places each process once, or no node has room for it (seed ${seed})`, async () => {
   const node = fc.tuple(fc.nat(500), fc.uniqueArray(fc.integer({ min: 1, max: 8 })))
   const property = fc.property(fc.array(node, { maxLength: 5 }), nodes => {
     const before = nodes.map(([mb, numbers], id) =>
@@ -61,7 +61,7 @@ test(`one round places each process once, or no node has room for it (seed ${see
     }
     expect(assignProcesses(workers(8), after).changes).toEqual([])
   })
-  fc.assert(property, { seed })
+  await fc.assert(property, { seed })
 })
 
 test('a process goes where the quota of its app has room', () => {

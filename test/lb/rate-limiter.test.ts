@@ -1,6 +1,6 @@
 /** The buckets, and a simulation that checks the error across nodes that resources.md states. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { networkOf } from '../../src/gateway/forwarded.ts'
 import { type RateCount, RateLimiter, rateReportMs } from '../../src/lb/rate-limiter.ts'
 import type { Rate } from '../../src/model/settings/setting-types.ts'
@@ -82,7 +82,7 @@ const clusters = fc.record({
 })
 const sum = (counts: number[]) => counts.reduce((total, count) => total + count, 0)
 
-test(`no period has more calls than the manual's bound (FND_SEED=${seed})`, () => {
+test(`no period has more calls than the manual's bound (FND_SEED=${seed})`, async () => {
   const phase = fc.array(fc.constantFrom(0, 0, 1, 1000), { minLength: 7, maxLength: 7 })
   const phases = fc.array(phase, { minLength: 20, maxLength: 20 })
   const property = fc.property(clusters, phases, (cluster, loads) => {
@@ -102,7 +102,7 @@ test(`no period has more calls than the manual's bound (FND_SEED=${seed})`, () =
     }
     expect(worst).toBeLessThanOrEqual(excessMax + 0.01)
   })
-  fc.assert(property, { seed, numRuns: 40 })
+  await fc.assert(property, { seed, numRuns: 40 })
 })
 
 test.each([2, 3, 7])('of %d nodes, one gets the whole limit, and all together no more', nodes => {

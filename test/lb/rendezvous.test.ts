@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { distanceOf, hashOf } from '../../src/lb/rendezvous.ts'
 import { seeded } from '../seed.ts'
 
@@ -39,8 +39,8 @@ const nodeIds = fc.uniqueArray(fc.integer({ min: 1, max: 100_000 }), {
   maxLength: 16,
 })
 
-test('first and second homes are spread by weight over 2 to 16 nodes', () => {
-  fc.assert(
+test('first and second homes are spread by weight over 2 to 16 nodes', async () => {
+  await fc.assert(
     fc.property(nodeIds, fc.nat(10_000), fc.boolean(), (ids, salt, isEven) => {
       const weights = new Map(
         ids.map((id, index) => [id, isEven ? 8000 : 1000 * (1 + (index % 4))]),
@@ -71,8 +71,8 @@ test('first and second homes are spread by weight over 2 to 16 nodes', () => {
   )
 })
 
-test('only functions of an added or removed node change their home', () => {
-  fc.assert(
+test('only functions of an added or removed node change their home', async () => {
+  await fc.assert(
     fc.property(nodeIds, fc.nat(10_000), fc.nat(15), (ids, salt, pick) => {
       const all = new Map(ids.map(id => [id, 8000]))
       const gone = ids[pick % ids.length] ?? 0

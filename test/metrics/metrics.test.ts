@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { CallOutput } from '../../src/logs/local/output.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
@@ -87,9 +87,9 @@ test('every histogram is cumulative and agrees with its count', async () => {
   }
 })
 
-test('buckets count as a naive histogram does', () => {
+test('buckets count as a naive histogram does', async () => {
   const value = fc.oneof(fc.constantFrom(1, 10, 100), fc.double({ min: 0, max: 200, noNaN: true }))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(value), observed => {
       const buckets = new Buckets([1, 10, 100])
       for (const one of observed) buckets.observe(one)

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Metrics } from '../../src/metrics/metrics.ts'
 import { RaftRecorder, RollingMax } from '../../src/metrics/raft-recorder.ts'
 import { combineObservers, noObserver } from '../../src/raft/observer.ts'
@@ -116,9 +116,9 @@ test('members and bundles are read on each scrape', async () => {
   }
 })
 
-test('the one-minute maximum is at most five seconds stale, and never too small', () => {
+test('the one-minute maximum is at most five seconds stale, and never too small', async () => {
   const step = fc.record({ afterMs: fc.nat(20_000), value: fc.nat(1000) })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 40 }), steps => {
       const longest = new RollingMax()
       const noted: { atMs: number; value: number }[] = []

@@ -1,6 +1,6 @@
 /** The rules for points, on a bucket in memory. test/system/offsite has a real store. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Loss } from '../../src/backup/losses.ts'
 import { ignoreOperational } from '../../src/base/errors.ts'
 import { findOwner, probeBucket, releasePoints } from '../../src/offsite/bucket/ownership.ts'
@@ -16,7 +16,7 @@ test('interrupted runs and late deletions damage no point, and leave nothing beh
     pieces: fc.array(fc.nat(30).map(String), { minLength: 1, maxLength: 3 }),
     writes: fc.nat(7),
   })
-  const property = fc.asyncProperty(fc.array(run, { minLength: 80 }), async runs => {
+  const property = fc.property(fc.array(run, { minLength: 80 }), async runs => {
     const { bucket, repository } = await openBucket()
     for (const { pieces, writes } of runs) {
       bucket.writesLeft = writes

@@ -1,6 +1,6 @@
 /** Compares the kept points with a history from which nothing is ever deleted. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { namePoint } from '../../src/offsite/bucket/names.ts'
 import { type MarkedPoint, pointAt, pointsToKeep } from '../../src/offsite/bucket/retention.ts'
 import { seeded } from '../seed.ts'
@@ -125,7 +125,7 @@ function apply(model: Model, one: Event): void {
   } else model.isComplete = one.isComplete === true
 }
 
-test('over months, every kept hour, day and week gives the state of its start', () => {
+test('over months, every kept hour, day and week gives the state of its start', async () => {
   const property = fc.property(fc.array(event, { minLength: 60, maxLength: 60 }), events => {
     const model = new Model()
     for (const one of events) {
@@ -134,7 +134,7 @@ test('over months, every kept hour, day and week gives the state of its start', 
       expect(model.findFault()).toBeUndefined()
     }
   })
-  fc.assert(property, seeded(20))
+  await fc.assert(property, seeded(20))
 }, 120_000)
 
 test('data that stood for three weeks outlasts a busy month after the mistake', () => {

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { open } from 'lmdb'
 import { chunkBytesFor, packSpanBytes, planPacks } from '../../src/offsite/state/packing.ts'
 import { writeParts } from '../../src/store/snapshot/backup.ts'
@@ -72,7 +72,7 @@ test('any series of changes is restored row for row', async () => {
     minLength: 5,
     maxLength: 5,
   })
-  const property = fc.asyncProperty(rounds, async all => {
+  const property = fc.property(rounds, async all => {
     const database = await openDatabase()
     for (const rows of all) {
       database.put([['first', 2], ...rows])

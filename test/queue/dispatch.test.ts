@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Dispatch, type LaneLimits, type Lease, type Placement } from '../../src/queue/dispatch.ts'
 import { seeded } from '../seed.ts'
 import { anEnd, limits } from '../store/queue/calls.ts'
@@ -167,7 +167,7 @@ test('a rate limit does not count a returned call, and survives a clock that is 
   expect(grantAt(60_000).map(({ id }) => id)).toEqual(['c2'])
 })
 
-test('no call is leased early or twice, and no due call waits while a slot is free', () => {
+test('no call is leased early or twice, and no due call waits while a slot is free', async () => {
   const step = fc.record({
     kind: fc.constantFrom('keep', 'keep', 'done', 'retry'),
     delayMs: fc.constantFrom(0, 0, 3),
@@ -199,5 +199,5 @@ test('no call is leased early or twice, and no due call waits while a slot is fr
       expect(held).toHaveLength(Math.min(3, due.length))
     }
   })
-  fc.assert(property, seeded(500))
+  await fc.assert(property, seeded(500))
 })

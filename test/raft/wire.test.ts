@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Entry, Message, MessageType } from '../../src/raft/core/types.ts'
 import {
   batchBytesMax,
@@ -73,8 +73,8 @@ function withChecksum(batch: Uint8Array): Uint8Array {
 }
 
 describe('batches of messages', () => {
-  test('round-trip through their encoding', () => {
-    fc.assert(
+  test('round-trip through their encoding', async () => {
+    await fc.assert(
       fc.property(fc.array(message, { maxLength: 6 }), fc.nat(9), (messages, headroom) => {
         const bytes = encodeMessages(messages, headroom)
         const size = messages.reduce((sum, one) => sum + messageBytes(one), 9)
@@ -106,8 +106,8 @@ describe('batches of messages', () => {
     expect(decoded.ok && decoded.messages[0]?.entries[0]?.bytes).toEqual(bytes)
   })
 
-  test('share no memory with earlier batches', () => {
-    fc.assert(
+  test('share no memory with earlier batches', async () => {
+    await fc.assert(
       fc.property(fc.array(message), fc.array(message), (first, second) => {
         const bytes = encodeMessages(first)
         const before = bytes.slice()
@@ -131,13 +131,13 @@ describe('batches of messages', () => {
 })
 
 describe('invalid batches', () => {
-  test('are an error, however they were corrupted', () => {
+  test('are an error, however they were corrupted', async () => {
     const corruption = fc.tuple(
       fc.array(message, { minLength: 1, maxLength: 3 }),
       fc.nat(),
       fc.nat(255),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(corruption, fc.boolean(), ([messages, where, value], isCut) => {
         const batch = encodeMessages(messages)
         const at = where % batch.length
@@ -150,14 +150,14 @@ describe('invalid batches', () => {
     )
   })
 
-  test('with a valid checksum are decoded or refused, and never throw', () => {
+  test('with a valid checksum are decoded or refused, and never throw', async () => {
     const corruption = fc.tuple(
       fc.array(message, { minLength: 1, maxLength: 3 }),
       fc.nat(),
       fc.nat(255),
     )
     let refused = 0
-    fc.assert(
+    await fc.assert(
       fc.property(corruption, fc.boolean(), ([messages, where, value], isCut) => {
         const whole = encodeMessages(messages)
         const batch = isCut ? whole.slice(0, 5 + (where % (whole.length - 5))) : whole
@@ -172,8 +172,8 @@ describe('invalid batches', () => {
     expect(refused).toBeGreaterThan(100)
   })
 
-  test('of random bytes are refused', () => {
-    fc.assert(
+  test('of random bytes are refused', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 400 }), bytes => {
         if (bytes.length >= 5) bytes[0] = 1
         const batch = bytes.length >= 5 ? withChecksum(new Uint8Array(bytes)) : bytes

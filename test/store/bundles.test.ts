@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { FndError } from '../../src/base/errors.ts'
 import type { TarHeader } from '../../src/base/streams/tar.ts'
 import { entryPath, parseManifest } from '../../src/model/manifests/manifest.ts'
@@ -231,7 +231,7 @@ describe('hostile tars', () => {
       }),
     )
     await fc.assert(
-      fc.asyncProperty(inputs, fc.integer({ min: 1, max: 2000 }), async (input, piece) => {
+      fc.property(inputs, fc.integer({ min: 1, max: 2000 }), async (input, piece) => {
         using dir = temporaryDir()
         const bundles = new Bundles(dir.path)
         const result = await code(bundles.put(nameOf(input), inPieces(input, piece), limits))
@@ -293,11 +293,11 @@ describe('the manifest', () => {
     expect(() => parseManifest(text)).toThrow(/concurrency must be/)
   })
 
-  test('a path must be canonical and stay inside the bundle', () => {
+  test('a path must be canonical and stay inside the bundle', async () => {
     const name = fc.array(fc.constantFrom('.', '..', 'a', 'b c', '', 'é', '\\', '\0'), {
       maxLength: 6,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(name, parts => {
         const path = entryPath(parts.join('/'))
         if (path === undefined) return

@@ -1,18 +1,18 @@
 import { expect, test } from 'bun:test'
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { formatRing, type KeyRing, parseRing, withKey } from '../../src/store/key-ring.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { identityOfSealed } from '../../src/store/state/kinds/sealed.ts'
 import { seeded } from '../seed.ts'
 import { temporaryDir } from './sample.ts'
 
-test('any secret decrypts, only for its owner, also after a restart', () => {
+test('any secret decrypts, only for its owner, also after a restart', async () => {
   using dir = temporaryDir()
   const box = new SecretBox(dir.path)
   const again = new SecretBox(dir.path)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), fc.string(), fc.string(), (secret, owner, other) => {
       const encrypted = box.seal(secret, owner)
       expect(again.open(encrypted, owner)).toBe(secret.toWellFormed())

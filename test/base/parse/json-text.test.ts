@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { parseExact, parseFirstObject, stringifyExact } from '../../../src/base/parse/json-text.ts'
 import { seed } from '../../seed.ts'
 
@@ -37,22 +37,22 @@ describe(`JSON as Go reads it (FND_SEED=${seed})`, () => {
     test(`refuses ${JSON.stringify(text)}`, () => expect(parseFirstObject(text)).toBeUndefined())
   }
 
-  test('text after the first object is ignored', () => {
+  test('text after the first object is ignored', async () => {
     const value = fc.dictionary(fc.string(), fc.jsonValue())
     const property = fc.property(value, fc.string(), (object, rest) => {
       const text = JSON.stringify(object)
       expect(stringifyExact(parseFirstObject(text + rest))).toBe(stringifyExact(parseExact(text)))
     })
-    fc.assert(property, { seed })
+    await fc.assert(property, { seed })
   })
 
-  test('numbers keep their text', () => {
+  test('numbers keep their text', async () => {
     const digits = fc.stringMatching(/^-?(0|[1-9]\d{0,40})(\.\d{1,20})?([eE][+-]?\d{1,4})?$/)
     const property = fc.property(fc.array(digits, { minLength: 1 }), numbers => {
       const text = `[${numbers.join(',')}]`
       expect(stringifyExact(parseExact(text))).toBe(text)
     })
-    fc.assert(property, { seed })
+    await fc.assert(property, { seed })
   })
 
   test('numbers in a body keep their text, at any depth', () => {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   type FrameKind,
   FrameReader,
@@ -33,9 +33,9 @@ function readInChunks(bytes: Uint8Array, sizes: readonly number[]) {
 const sizes = fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1, maxLength: 5 })
 
 describe('frames', () => {
-  test('are decoded intact, however the bytes are split', () => {
+  test('are decoded intact, however the bytes are split', async () => {
     const frame = fc.tuple(fc.constantFrom(...kinds), fc.uint8Array({ maxLength: 60 }))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(frame), sizes, (frames, pieces) => {
         const bytes = Buffer.concat(frames.map(([kind, payload]) => makeFrame(kind, payload)))
         expect(readInChunks(bytes, pieces)).toEqual({
@@ -47,8 +47,8 @@ describe('frames', () => {
     )
   })
 
-  test('arbitrary bytes give frames or an error', () => {
-    fc.assert(
+  test('arbitrary bytes give frames or an error', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), sizes, (bytes, pieces) => {
         const { frames, fault: error } = readInChunks(bytes, pieces)
         return frames.length <= bytes.length / 5 && (error === undefined || error.length > 0)
@@ -82,8 +82,8 @@ describe('frames', () => {
 })
 
 describe('a head and a body', () => {
-  test('round-trip through their encoding', () => {
-    fc.assert(
+  test('round-trip through their encoding', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue(), fc.uint8Array(), (head, body) => {
         const split = splitHead(joinHead(head, body))
         expect(split?.head).toEqual(JSON.parse(JSON.stringify(head)))

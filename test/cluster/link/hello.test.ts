@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { formatAddress } from '../../../src/base/parse/address.ts'
 import {
   type Hello,
@@ -63,13 +63,13 @@ describe('addresses', () => {
 })
 
 describe('a hello', () => {
-  test('is distinguished from any other value', () => {
+  test('is distinguished from any other value', async () => {
     expect(parseHello(hello)).toEqual(hello)
     const incomplete = Object.keys(hello).map(name => ({ ...hello, [name]: undefined }))
     expect(incomplete.filter(wrong => parseHello(wrong) !== undefined)).toEqual([])
     const wrong = [{ purpose: 'x' }, { nodeId: -1 }, { nodeId: 1.5 }, { clusterId: 'a/b' }]
     expect(wrong.filter(part => parseHello({ ...hello, ...part }) !== undefined)).toEqual([])
-    fc.assert(
+    await fc.assert(
       fc.property(fc.jsonValue(), value => parseHello(value) === undefined),
       seeded(),
     )

@@ -1,7 +1,7 @@
 /** Tests which peers are refused over real sockets, and with which messages. */
 
 import { afterEach, beforeAll, describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { CaKeyPair } from '../../../src/cluster/join/certificates.ts'
 import { createCa } from '../../../src/cluster/join/certificates.ts'
 import { type DialResult, dial, type LocalNode } from '../../../src/cluster/link/connection.ts'
@@ -245,7 +245,7 @@ describe('invalid bytes', () => {
     const huge = new Uint8Array([0xff, 0xff, 0xff, 0x7f, frameKinds.hello])
     await sendInvalid(huge)
     await sendInvalid(huge.subarray(0, 3))
-    await fc.assert(fc.asyncProperty(fc.uint8Array({ maxLength: 200 }), sendInvalid), seeded(30))
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), sendInvalid), seeded(30))
     expect((await callAs(peer)).ok).toBe(true)
     expect(peer.bugs).toEqual([])
   })
@@ -265,7 +265,7 @@ describe('invalid bytes', () => {
       .tuple(fc.constantFrom(...kinds), fc.uint8Array({ maxLength: 100 }))
       .map(([kind, payload]) => makeFrame(kind, payload))
     const bytes = fc.oneof(fc.uint8Array({ maxLength: 200 }), frame)
-    await fc.assert(fc.asyncProperty(fc.constantFrom(...purposes), bytes, sendInvalid), seeded(40))
+    await fc.assert(fc.property(fc.constantFrom(...purposes), bytes, sendInvalid), seeded(40))
     expect((await callAs(peer)).ok).toBe(true)
     expect(peer.bugs).toEqual([])
   })

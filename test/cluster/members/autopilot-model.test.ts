@@ -4,7 +4,7 @@
  * further events the autopilot must converge.
  */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   type Action,
   type AutopilotView,
@@ -226,9 +226,9 @@ function checkConverged(view: AutopilotView): void {
   expect(voters.length).toBe(wanted)
 }
 
-test('brief outages do not change the voters', () => {
+test('brief outages do not change the voters', async () => {
   const momentary = fc.constantFrom(fine, suspect, behind, young)
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 9 }),
       fc.constantFrom(3, 5, 7),
@@ -245,8 +245,8 @@ test('brief outages do not change the voters', () => {
   )
 })
 
-test('random histories keep a quorum and converge', () => {
-  fc.assert(
+test('random histories keep a quorum and converge', async () => {
+  await fc.assert(
     fc.property(fc.array(event, { minLength: 5, maxLength: 60 }), events => {
       const world = new World()
       for (const one of events) world.apply(one)

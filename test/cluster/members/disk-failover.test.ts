@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { leaderWithRoom } from '../../../src/cluster/members/disk-failover.ts'
 import { seeded } from '../../seed.ts'
 
@@ -18,9 +18,9 @@ test('the voter with the most space takes over, if it can do what the leader can
   )
 })
 
-test('leadership moves at most once while the disks stay as they are', () => {
+test('leadership moves at most once while the disks stay as they are', async () => {
   const disks = fc.array(fc.nat(300), { minLength: 2, maxLength: 7 })
-  fc.assert(
+  await fc.assert(
     fc.property(disks, ([own = 0, ...others]) => {
       const to = choose(own, ...others)
       return to === undefined || choose(others[to] ?? 0, own, ...others) === undefined

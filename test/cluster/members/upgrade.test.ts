@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   addressRefusal,
   joinRefusal,
@@ -58,9 +58,9 @@ describe('the cluster version', () => {
     expect(upgradeRefusal(needs(4), { ...view, nodes })?.detail).toBe(allUpgraded)
   })
 
-  test('never exceeds what a node supports, and never decreases', () => {
+  test('never exceeds what a node supports, and never decreases', async () => {
     const versions = fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 7 })
-    fc.assert(
+    await fc.assert(
       fc.property(versions, fc.integer({ min: 1, max: 9 }), (of, current) => {
         const raised = versionToRaise(viewOf(current, of))
         if (raised === undefined) return of.some(version => version <= current)

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { FndError } from '../../../src/base/errors.ts'
 import { goName, ironPayload, readCall } from '../../../src/exec/docker/stdio/format-call.ts'
 import { eventText, parseEventResponse } from '../../../src/exec/docker/stdio/format-cloudevent.ts'
@@ -236,12 +236,12 @@ describe('http', () => {
     return 'unfinished'
   }
 
-  test('a response is parsed the same however it is split', () => {
+  test('a response is parsed the same however it is split', async () => {
     const sizes = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 })
     const body = fc.string({ maxLength: 50 })
     const framing = fc.constantFrom('length', 'chunked')
     const lineEnd = fc.constantFrom('\r\n', '\n')
-    fc.assert(
+    await fc.assert(
       fc.property(sizes, body, framing, lineEnd, (cuts, text, kind, eol) => {
         const length = Buffer.byteLength(text)
         const framed =
@@ -333,10 +333,10 @@ describe('json', () => {
     expect(requestText(call, Buffer.alloc(0))).toContain('"__proto__":["a"]')
   })
 
-  test('the end of an object is found however it is split', () => {
+  test('the end of an object is found however it is split', async () => {
     const objects = fc.dictionary(fc.string({ unit: 'grapheme' }), fc.jsonValue())
     const size = fc.integer({ min: 1, max: 30 })
-    fc.assert(
+    await fc.assert(
       fc.property(objects, size, fc.boolean(), (object, cut, isPretty) => {
         const text = JSON.stringify(object, null, isPretty ? 2 : 0)
         const bytes = Buffer.from(` \n${text}{next`)
@@ -400,10 +400,10 @@ describe('json', () => {
     expect('error' in response ? response.error : '').toStartWith(expectedError)
   })
 
-  test('any accepted response yields a valid head', () => {
+  test('any accepted response yields a valid head', async () => {
     const value = fc.string({ unit: 'binary' })
     const headers = fc.dictionary(fc.string(), fc.array(value))
-    fc.assert(
+    await fc.assert(
       fc.property(value, headers, fc.integer(), (type, given, status) => {
         const protocol = { status_code: status, headers: given }
         const response = parseJsonResponse(JSON.stringify({ content_type: type, protocol }))
@@ -442,8 +442,8 @@ describe('responses', () => {
     ])
   })
 
-  test('a refusal keeps its code and any message', () => {
-    fc.assert(
+  test('a refusal keeps its code and any message', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary', maxLength: 400 }), fc.boolean(), (why, isFit) => {
         const error = invalidResponseError('json', why)
         const { status, error: given } = new StdioErrorResponse(error, isFit)

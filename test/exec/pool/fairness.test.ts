@@ -1,6 +1,6 @@
 /** Tests fairness between apps on a full node, by simulating a pool in steps of 10 ms. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { idleGraceMs, lifetimeFloorMs } from '../../../src/exec/pool/fairness.ts'
 import { type Demand, Pool, type PoolLimits, sweepMs } from '../../../src/exec/pool/pool.ts'
 import { seed as commitSeed } from '../../seed.ts'
@@ -282,7 +282,7 @@ const app = fc.record({
 
 test.each([1, commitSeed])(
   'under random steady loads no call is refused, and instances stay if each app fits (FND_SEED=%d)',
-  seed => {
+  async seed => {
     const property = fc.property(fc.array(app, { minLength: 2, maxLength: 4 }), apps => {
       const node = new Node(Object.fromEntries(apps.map((one, at) => [`app${at}`, one])))
       for (const [at, one] of apps.entries()) {
@@ -297,6 +297,6 @@ test.each([1, commitSeed])(
       expect(node.calls.filter(({ outcome }) => outcome !== 'done')).toEqual([])
       expect(node.pool.stats()).toMatchObject({ memoryMbUsed: 0, waiting: 0 })
     })
-    fc.assert(property, { seed, numRuns: 40 })
+    await fc.assert(property, { seed, numRuns: 40 })
   },
 )

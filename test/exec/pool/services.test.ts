@@ -1,6 +1,6 @@
 /** Services are charged by their use, and their last instance is protected. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Estimates } from '../../../src/exec/pool/estimates.ts'
 import type { Demand, Pool } from '../../../src/exec/pool/pool.ts'
 import type { Reserved } from '../../../src/exec/pool/room.ts'
@@ -153,7 +153,7 @@ test("a quota counts limits, and an app's services take turns within it", () => 
   expect(takeEffects(pool)).toEqual(['stop a 1 evicted', 'start b 2'])
 })
 
-test('the charges always add up, and no always-on service loses its last instance', () => {
+test('the charges always add up, and no always-on service loses its last instance', async () => {
   const step = fc.tuple(
     fc.nat(8),
     fc.constantFrom('a', 'b', 'hello'),
@@ -210,7 +210,7 @@ test('the charges always add up, and no always-on service loses its last instanc
       expect(pool.memoryMbFree).toBe(charges.reduce((left, each) => left - each, 1024))
     }
   })
-  fc.assert(property, seeded(300))
+  await fc.assert(property, seeded(300))
 })
 
 test('the last instance of a service with state gives way to nothing', () => {

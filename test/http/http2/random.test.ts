@@ -3,7 +3,7 @@ import { afterEach, expect, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { connect } from 'node:http2'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { encodeFrame, encodeSettings, frameTypes } from '../../../src/http/server/http2/frames.ts'
 import type { ServerRequest } from '../../../src/http/server/request.ts'
 import { seeded } from '../../seed.ts'
@@ -29,54 +29,50 @@ function inPieces(bytes: Buffer) {
 
 test('responses arrive whole, and use their windows without exceeding them', async () => {
   const step = fc.tuple(fc.constantFrom(0, ...ids, 'settings'), size, fc.boolean())
-  const property = fc.asyncProperty(
-    fc.tuple(size, size, size),
-    fc.array(step),
-    async (sizes, steps) => {
-      const bodies = sizes.map((length, at) => noise.subarray(at, at + length - 1))
-      const responses = bodies.map((body, at) => (at === 1 ? inPieces(body) : responseOf(body)))
-      const peer = new Peer(request => responses.shift() ?? never(request))
-      const received = () => ids.map(id => Buffer.concat(peer.payloads('data', id)))
-      const granted = [65_535, 0, 0, 0, 0, 0]
-      let initial = 0
-      await peer.exchange(encodeSettings([[4, 0]]), ...ids.map(id => headers(id)))
-      for (const [id, bytes, isStalled] of [...steps, [0, 1e6], ['settings', 1e6]] as const) {
-        const before = received()
-        if (typeof id === 'string') initial = bytes
-        else granted[id] = (granted[id] ?? 0) + bytes
-        peer.stall(isStalled === true)
-        await peer.exchange(
-          typeof id === 'string' ? encodeSettings([[4, bytes]]) : windowUpdate(id, bytes),
-        )
-        // Another connection must not overwrite what waits here.
-        await new Peer(() => responseOf(noise)).exchange(headers(1))
-        peer.stall(false)
-        await peer.exchange()
-        const allowed = ids.map((one, at) =>
-          Math.max(
-            before[at]?.length ?? 0,
-            Math.min(bodies[at]?.length ?? 0, initial + (granted[one] ?? 0)),
-          ),
-        )
-        expect(received().every(({ length }, at) => length <= (allowed[at] ?? 0))).toBe(true)
-        const total = Math.min(
-          granted[0] ?? 0,
-          allowed.reduce((sum, one) => sum + one),
-        )
-        expect(Buffer.concat(received()).length).toBe(total)
-      }
-      expect(received()).toEqual(bodies)
-      const ends = peer.frames.filter(({ type, flags }) => type <= frameTypes.headers && flags & 1)
-      expect(ends.map(({ id }) => id).sort()).toEqual(ids)
-      expect([peer.connection.isBusy, peer.errors]).toEqual([false, []])
-    },
-  )
+  const property = fc.property(fc.tuple(size, size, size), fc.array(step), async (sizes, steps) => {
+    const bodies = sizes.map((length, at) => noise.subarray(at, at + length - 1))
+    const responses = bodies.map((body, at) => (at === 1 ? inPieces(body) : responseOf(body)))
+    const peer = new Peer(request => responses.shift() ?? never(request))
+    const received = () => ids.map(id => Buffer.concat(peer.payloads('data', id)))
+    const granted = [65_535, 0, 0, 0, 0, 0]
+    let initial = 0
+    await peer.exchange(encodeSettings([[4, 0]]), ...ids.map(id => headers(id)))
+    for (const [id, bytes, isStalled] of [...steps, [0, 1e6], ['settings', 1e6]] as const) {
+      const before = received()
+      if (typeof id === 'string') initial = bytes
+      else granted[id] = (granted[id] ?? 0) + bytes
+      peer.stall(isStalled === true)
+      await peer.exchange(
+        typeof id === 'string' ? encodeSettings([[4, bytes]]) : windowUpdate(id, bytes),
+      )
+      // Another connection must not overwrite what waits here.
+      await new Peer(() => responseOf(noise)).exchange(headers(1))
+      peer.stall(false)
+      await peer.exchange()
+      const allowed = ids.map((one, at) =>
+        Math.max(
+          before[at]?.length ?? 0,
+          Math.min(bodies[at]?.length ?? 0, initial + (granted[one] ?? 0)),
+        ),
+      )
+      expect(received().every(({ length }, at) => length <= (allowed[at] ?? 0))).toBe(true)
+      const total = Math.min(
+        granted[0] ?? 0,
+        allowed.reduce((sum, one) => sum + one),
+      )
+      expect(Buffer.concat(received()).length).toBe(total)
+    }
+    expect(received()).toEqual(bodies)
+    const ends = peer.frames.filter(({ type, flags }) => type <= frameTypes.headers && flags & 1)
+    expect(ends.map(({ id }) => id).sort()).toEqual(ids)
+    expect([peer.connection.isBusy, peer.errors]).toEqual([false, []])
+  })
   await fc.assert(property, seeded(60))
 })
 
 test('an upload stops while it is not read, and then arrives whole', async () => {
   const frameSizes = fc.array(fc.integer({ min: 1, max: 16_384 }))
-  const property = fc.asyncProperty(frameSizes, async sizes => {
+  const property = fc.property(frameSizes, async sizes => {
     const started = Promise.withResolvers<ServerRequest>()
     const peer = new Peer(request => {
       started.resolve(request)
@@ -122,7 +118,7 @@ test.each([0, 4096])('fields pass both ways, with a table of %d bytes', async he
     .map(([codes, padding]) => String.fromCharCode(...codes) + 'e'.repeat(padding))
   const name = fc.constantFrom('accept', 'accept-encoding', 'range', 'via', 'x-a', 'x-b')
   const fields = fc.dictionary(name, fc.oneof(value, fc.constantFrom('a', 'gzip, deflate')))
-  const property = fc.asyncProperty(fields, async sent => {
+  const property = fc.property(fields, async sent => {
     const [got] = await once(session.request(sent).resume(), 'response')
     expect(Object.keys(sent).map(one => got[`got-${one}`])).toEqual(Object.values(sent))
   })
@@ -149,7 +145,7 @@ test('damaged frames cause no bug, pass no line end, and leave no request behind
   ]
   const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 2 })
   const cut = fc.integer({ min: 5, max: 200 })
-  const property = fc.asyncProperty(fc.array(frame), damage, cut, async (frames, changes, step) => {
+  const property = fc.property(fc.array(frame), damage, cut, async (frames, changes, step) => {
     const input = Buffer.concat([...opening, ...frames])
     for (const [at, value] of changes) input[at % input.length] = value
     let seen = ''

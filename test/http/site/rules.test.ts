@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { applyHeaders, parseHeaders } from '../../../src/http/site/headers.ts'
 import {
   ClosedPaths,
@@ -73,7 +73,7 @@ test.each([
   expect(headersOf(`/*\n${text}`)).toEqual([])
 })
 
-test('a pattern matches what the equivalent regular expression matches', () => {
+test('a pattern matches what the equivalent regular expression matches', async () => {
   const pathOf = (...segments: string[]) =>
     fc.array(fc.constantFrom(...segments), { maxLength: 4 }).map(some => `/${some.join('/')}`)
   const sources = pathOf('a', 'b', ':x', '*', 'a*', '*a', 'a*a').filter(
@@ -96,7 +96,7 @@ test('a pattern matches what the equivalent regular expression matches', () => {
       expect(rule && valuesOf(rule.source, path)).toEqual(expected)
     },
   )
-  fc.assert(property, seeded(5000))
+  await fc.assert(property, seeded(5000))
 })
 
 test.each([

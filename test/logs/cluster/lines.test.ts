@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { FndError } from '../../../src/base/errors.ts'
 import {
   decodeLines,
@@ -34,7 +34,7 @@ async function* cut(bytes: Uint8Array, size: number): AsyncGenerator<Uint8Array>
 describe('log lines between nodes', () => {
   test('arrive unchanged, however they are split', async () => {
     await fc.assert(
-      fc.asyncProperty(someLines, fc.integer({ min: 1, max: 50 }), async (lines, size) => {
+      fc.property(someLines, fc.integer({ min: 1, max: 50 }), async (lines, size) => {
         const bytes = encodeLines(lines)
         expect(decodeLines(bytes, source)).toEqual(lines)
         const arrived = (await Array.fromAsync(linesFrom(cut(bytes, size), source))).flat()
@@ -44,8 +44,8 @@ describe('log lines between nodes', () => {
     )
   })
 
-  test('are limited to the newest that fit', () => {
-    fc.assert(
+  test('are limited to the newest that fit', async () => {
+    await fc.assert(
       fc.property(someLines, fc.nat(2000), (lines, bytesMax) => {
         const { bytes, isCut } = encodeNewest(lines, bytesMax)
         const kept = decodeLines(bytes, source)

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   type Cursor,
   type Progress,
@@ -17,9 +17,9 @@ const compare = (a: Cursor, b: Cursor) => a.number - b.number || a.node - b.node
 const number = fc.integer({ min: 1, max: 30 })
 const cursor = fc.record({ number, node: fc.integer({ min: 1, max: 4 }) })
 
-test('the lines between two cursors are merged in order, in either direction', () => {
+test('the lines between two cursors are merged in order, in either direction', async () => {
   const numbers = fc.array(fc.uniqueArray(number), { maxLength: 4 })
-  fc.assert(
+  await fc.assert(
     fc.property(numbers, cursor, cursor, fc.boolean(), (all, after, before, isBackward) => {
       const nodes = all.map((own, at): Progress => {
         const range = rangeOn(at + 1, 30, { after, before })

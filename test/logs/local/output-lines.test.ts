@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { LineSplitter } from '../../../src/logs/local/lines.ts'
 import { seed } from '../../seed.ts'
 
@@ -69,8 +69,8 @@ const anyBytes = fc.oneof(
     .map(value => encoder.encode(value)),
 )
 
-test('any chunking gives the lines of a naive splitter', () => {
-  fc.assert(
+test('any chunking gives the lines of a naive splitter', async () => {
+  await fc.assert(
     fc.property(
       anyBytes,
       fc.array(fc.nat({ max: 1000 }), { maxLength: 12 }),
@@ -83,10 +83,10 @@ test('any chunking gives the lines of a naive splitter', () => {
   )
 })
 
-test('no piece of valid UTF-8 is split inside a character', () => {
+test('no piece of valid UTF-8 is split inside a character', async () => {
   const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
   const strings = fc.string({ unit: fc.constantFrom('x', 'é', '語', '🙂'), maxLength: 300 })
-  fc.assert(
+  await fc.assert(
     fc.property(strings, fc.array(fc.nat(), { maxLength: 9 }), (value, cuts) => {
       const pieces = split(encoder.encode(value), cuts, 16)
       expect(pieces.map(piece => strict.decode(new Uint8Array(piece.bytes))).join('')).toBe(value)

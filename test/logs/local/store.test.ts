@@ -2,7 +2,7 @@ import { afterEach, expect, test } from 'bun:test'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Block } from '../../../src/logs/local/block.ts'
 import { type LogFilter, sourceOf } from '../../../src/logs/local/log-line.ts'
 import { LogStore } from '../../../src/logs/local/log-store.ts'
@@ -194,9 +194,9 @@ test('a failed write is repeated, and loses nothing', async () => {
   expect(await node.texts()).toEqual(['once'])
 })
 
-test('pages return each line of interleaved parts once, in order', () => {
+test('pages return each line of interleaved parts once, in order', async () => {
   const owners = fc.array(fc.nat(5), { maxLength: 40 })
-  fc.assert(
+  await fc.assert(
     fc.property(
       owners,
       fc.integer({ min: 1, max: 7 }),

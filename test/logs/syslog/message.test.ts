@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { datagramBytesMax, syslogHead, syslogMessages } from '../../../src/logs/syslog/message.ts'
 import { seed } from '../../seed.ts'
 
@@ -85,9 +85,9 @@ describe('a message', () => {
   })
 })
 
-test('can be parsed back, whatever the names are', () => {
+test('can be parsed back, whatever the names are', async () => {
   const names = fc.string({ unit: 'binary', maxLength: 300 })
-  fc.assert(
+  await fc.assert(
     fc.property(names, names, names, names, (appName, fnName, hostname, callId) => {
       const head = syslogHead({ ...source, appName, fnName, hostname })
       const { data, text } = read(only(syslogMessages(head, { ...line, callId }, 'datagram')))
@@ -98,9 +98,9 @@ test('can be parsed back, whatever the names are', () => {
   )
 })
 
-test('a line longer than a datagram is split between characters', () => {
+test('a line longer than a datagram is split between characters', async () => {
   const strings = fc.string({ unit: fc.constantFrom('x', 'é', '語', '🙂'), minLength: 1 })
-  fc.assert(
+  await fc.assert(
     fc.property(strings, fc.integer({ min: 0, max: 30_000 }), (unit, length) => {
       const text = unit.repeat(Math.ceil(length / unit.length))
       const bytes = encoder.encode(text)

@@ -1,6 +1,6 @@
 /** The cases come from normalize_test.go of distribution/reference, where they apply. */
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   fullName,
   isDomain,
@@ -70,12 +70,12 @@ describe('parseReference', () => {
   })
 })
 
-test('a full name is its own canonical form', () => {
+test('a full name is its own canonical form', async () => {
   const part = fc.stringMatching(/^[a-z0-9]{1,8}([._-][a-z0-9]{1,4})?$/)
   const domain = fc.option(fc.constantFrom('localhost', 'r.example', '10.0.0.1:5000', 'A'))
   const tag = fc.option(fc.stringMatching(/^\w[\w.-]{0,20}$/))
   const digest = fc.option(fc.constant(`sha256:${hex}`))
-  fc.assert(
+  await fc.assert(
     fc.property(domain, fc.array(part, { minLength: 1, maxLength: 3 }), tag, digest, (...given) => {
       const [host, path, name, pin] = given
       const text =
@@ -94,8 +94,8 @@ test('a full name is its own canonical form', () => {
   )
 })
 
-test('arbitrary text never makes the parser throw', () => {
-  fc.assert(
+test('arbitrary text never makes the parser throw', async () => {
+  await fc.assert(
     fc.property(fc.string({ maxLength: 300 }), text => {
       const parsed = parseReference(text)
       if (parsed !== undefined) expect(isReference(fullName(parsed))).toBe(true)

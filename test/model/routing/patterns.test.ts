@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   type Pattern,
   PatternTree,
@@ -95,8 +95,8 @@ function naiveMatch(sources: readonly Named[], path: string): string | undefined
   return fitting.sort((a, b) => (rankOf(a) < rankOf(b) ? -1 : 1))[0]?.id
 }
 
-test('the tree agrees with a linear search, also after removals', () => {
-  fc.assert(
+test('the tree agrees with a linear search, also after removals', async () => {
+  await fc.assert(
     fc.property(
       fc.array(source, { maxLength: 12 }),
       fc.array(fc.nat(11), { maxLength: 6 }),

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type OrderedFn, serverGraphOf, stopGroupsOf } from '../../../src/model/services/order.ts'
 import { hostNameOf, movesWhenNodeIsAway } from '../../../src/model/services/stateful.ts'
 import type { StoredFn } from '../../../src/model/volumes/volume-settings.ts'
@@ -55,13 +55,13 @@ test("servers that only share the app's config are independent", () => {
   expect(groupsOf(db as OrderedFn, broker as OrderedFn)).toEqual(['db,broker'])
 })
 
-test('whatever they refer to, each function stops once, and before its servers', () => {
+test('whatever they refer to, each function stops once, and before its servers', async () => {
   const names = ['a', 'b', 'c', 'd', 'e']
   const kinds = fc.constantFrom({}, tcp, volume, { ...tcp, ...volume })
   const each = names.map(name =>
     fc.tuple(kinds, fc.subarray(names)).map(([kind, others]) => fnOf(name, kind, ...others)),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.tuple(...each), fns => {
       const groups = stopGroupsOf(fns)
       const rankOf = (fn: OrderedFn) => groups.findIndex(group => group.includes(fn))

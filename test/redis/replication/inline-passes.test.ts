@@ -1,6 +1,6 @@
 /** Passes on the event loop must be indistinguishable from those of the executor. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { trialWork } from '../../../src/redis/data/work.ts'
 import { Epoch, type EpochDeps } from '../../../src/redis/replication/epoch.ts'
 import { Executor } from '../../../src/redis/replication/executor.ts'
@@ -169,7 +169,7 @@ test("the executor's time is not before theirs when the wall clock goes back", (
   expect(run('PTTL k')).toBe(':100')
 })
 
-test('random commands give the replies, rows and counters that the executor alone gives', () => {
+test('random commands give the same replies, rows and counters as the executor', async () => {
   const members = Array.from({ length: 200 }, (_, at) => `m${at}`).join(' ')
   const lines = `SET K 1,SET K v PX 5,SETNX K 2,SET K ${'x'.repeat(3000)},SET K 3 GET,MSET K 1 z 2,
     INCR K,DEL K,PEXPIRE K 5,PERSIST K,HSET K f 1,HINCRBY K g 2,HDEL K f g,SADD K m1,SREM K m1,
@@ -197,6 +197,6 @@ test('random commands give the replies, rows and counters that the executor alon
     })
     expect(mixed).toEqual(plain)
   })
-  fc.assert(property, seeded(50))
+  await fc.assert(property, seeded(50))
   expect(sparedPasses).toBeGreaterThan(100)
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type ParserLimits, RequestParser } from '../../../src/redis/server/parser.ts'
 import { seeded } from '../../seed.ts'
 import { encodeRequest } from './client.ts'
@@ -33,23 +33,23 @@ const request = fc.array(fc.string({ unit: byte, maxLength: 20 }), { minLength: 
 const requests = fc.array(request, { maxLength: 6 })
 const sizes = fc.array(fc.integer({ min: 1, max: 30 }), { maxLength: 5 })
 
-test('any requests are read back, however the stream is cut', () => {
+test('any requests are read back, however the stream is cut', async () => {
   const property = fc.property(requests, sizes, (all, cuts) => {
     expect(parse(all.map(encodeRequest).join(''), cuts)).toEqual(all)
   })
-  fc.assert(property, seeded())
+  await fc.assert(property, seeded())
 })
 
-test('an inline command with quoted bytes equals its array', () => {
+test('an inline command with quoted bytes equals its array', async () => {
   const quote = (word: string) =>
     `"${Buffer.from(word, 'latin1').toString('hex').replace(/../g, '\\x$&')}"`
   const property = fc.property(requests, sizes, (all, cuts) => {
     expect(parse(all.map(words => `${words.map(quote).join(' ')}\r\n`).join(''), cuts)).toEqual(all)
   })
-  fc.assert(property, seeded())
+  await fc.assert(property, seeded())
 })
 
-test('a request that is too large fails alone, and is not kept in memory', () => {
+test('a request that is too large fails alone, and is not kept in memory', async () => {
   const limits = { argumentBytes: 6, requestBytes: 70 }
   const property = fc.property(requests, sizes, (all, cuts) => {
     const fits = (args: string[]) =>
@@ -59,10 +59,10 @@ test('a request that is too large fails alone, and is not kept in memory', () =>
       all.map(args => (fits(args) ? args : failure)),
     )
   })
-  fc.assert(property, seeded())
+  await fc.assert(property, seeded())
 })
 
-test('fuzzing: a damaged stream gives the same results however it is cut', () => {
+test('fuzzing: a damaged stream gives the same results however it is cut', async () => {
   const edits = fc.array(fc.tuple(fc.nat(), fc.nat(3), fc.string({ unit: byte, maxLength: 4 })))
   const property = fc.property(requests, edits, sizes, (all, changes, cuts) => {
     let text = all.map(encodeRequest).join('')
@@ -73,7 +73,7 @@ test('fuzzing: a damaged stream gives the same results however it is cut', () =>
     const limits = { argumentBytes: 8, requestBytes: 100 }
     expect(parse(text, cuts, limits)).toEqual(parse(text, [], limits))
   })
-  fc.assert(property, seeded(2000))
+  await fc.assert(property, seeded(2000))
 })
 
 test.each([

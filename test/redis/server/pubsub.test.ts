@@ -1,6 +1,6 @@
 /** Pub/sub between three nodes whose calls are delayed and lost. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { FndError } from '../../../src/base/errors.ts'
 import type { PeerState } from '../../../src/cluster/link/types.ts'
 import type { BatchHead } from '../../../src/redis/pubsub/peer-stream.ts'
@@ -22,7 +22,7 @@ const fault = fc.constantFrom('none', 'none', 'slow', 'slow response', 'lost', '
 test('messages are never repeated or reordered, and counts become exact again', async () => {
   const steps = fc.array(step, { maxLength: 40, size: 'max' })
   const faults = fc.array(fault, { maxLength: 40, size: 'max' })
-  const property = fc.asyncProperty(steps, faults, async (script, given) => {
+  const property = fc.property(steps, faults, async (script, given) => {
     using cleanup = new DisposableStack()
     const planned = [...given]
     const share = new TimeShare(reportError, () => 1)

@@ -1,6 +1,6 @@
 /** Node's counterparts of Bun's APIs must give what Bun gives. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { builtins as bun, type CookieInit } from '../../../src/runtime/builtins.ts'
 import { builtins as node } from '../../../src/runtime/on-node/builtins.ts'
 import { seeded } from '../../seed.ts'
@@ -22,8 +22,8 @@ const cookie = fc.record(
   { requiredKeys: ['name', 'value'] },
 ) as fc.Arbitrary<CookieInit>
 
-test('a cookie has the same line', () => {
-  fc.assert(
+test('a cookie has the same line', async () => {
+  await fc.assert(
     fc.property(cookie, one => void expect(node.cookieLine(one)).toBe(bun.cookieLine(one))),
     seeded(),
   )
@@ -37,7 +37,7 @@ test.each([{ name: 'a b' }, { name: 'a=' }, { path: '/; Secure' }, { domain: 'a\
   },
 )
 
-test('a jar has the same cookies after the same changes', () => {
+test('a jar has the same cookies after the same changes', async () => {
   const value = fc.constantFrom('', '1', 'a%20b', '%zz', '"q"', ' x=y ', '%C3%A9')
   const pair = fc.oneof(
     fc.tuple(name, value).map(parts => parts.join('=')),
@@ -51,7 +51,7 @@ test('a jar has the same cookies after the same changes', () => {
     })
     expect(ofNode).toEqual(ofBun)
   }
-  fc.assert(fc.property(fc.array(pair), fc.array(cookie, { maxLength: 3 }), check), seeded())
+  await fc.assert(fc.property(fc.array(pair), fc.array(cookie, { maxLength: 3 }), check), seeded())
 })
 
 test.each('html css js mjs json txt xml csv pdf png jpg svg ico webp wasm zip unknown'.split(' '))(

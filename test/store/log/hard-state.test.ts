@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { HardState } from '../../../src/raft/core/types.ts'
 import { laterOf, mayFollow } from '../../../src/store/log/hard-state.ts'
 import { seeded } from '../../seed.ts'
@@ -27,13 +27,13 @@ test.each([
   expect(laterOf(other, one)).toBeUndefined()
 })
 
-test('the later of any two hard states of a member is identified', () => {
+test('the later of any two hard states of a member is identified', async () => {
   const step = fc.record({
     isNewTerm: fc.boolean(),
     vote: fc.nat(3),
     committed: fc.nat(2),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step), fc.nat(), fc.nat(), (steps, one, other) => {
       const history = [state(0, 0, 0)]
       for (const { isNewTerm, vote, committed } of steps) {

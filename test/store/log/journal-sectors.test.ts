@@ -5,7 +5,7 @@
  * including the last write, the scan throws. Otherwise it throws or returns the same result.
  */
 import { describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { StartError } from '../../../src/base/errors.ts'
 import {
   encodeSectors,
@@ -125,9 +125,9 @@ const step = fc.oneof(
 )
 
 describe('after crashes at any write', () => {
-  test('a scan returns acknowledged writes, and others only if complete', () => {
+  test('a scan returns acknowledged writes, and others only if complete', async () => {
     let torn = 0
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 60, size: 'max' }), steps => {
         const disk = new Disk()
         for (const given of [...steps, { kind: 'check' as const }]) {
@@ -211,8 +211,8 @@ describe('a flipped bit', () => {
     expect(found).toBeGreaterThanOrEqual(disk.positions.length * (20 * 8 + 492))
   })
 
-  test('is detected or harmless after any sequence of writes', () => {
-    fc.assert(
+  test('is detected or harmless after any sequence of writes', async () => {
+    await fc.assert(
       fc.property(
         fc.array(lengths, { minLength: 1, maxLength: 40, size: 'max' }),
         fc.nat(),
@@ -257,8 +257,8 @@ describe('a flipped bit', () => {
 })
 
 describe('a write that the disk lost', () => {
-  test('is detected in the middle, whichever of its sectors are lost', () => {
-    fc.assert(
+  test('is detected in the middle, whichever of its sectors are lost', async () => {
+    await fc.assert(
       fc.property(
         fc.array(lengths, { minLength: 1, maxLength: 20, size: 'max' }),
         fc.array(lengths, { minLength: 2, maxLength: 4 }),

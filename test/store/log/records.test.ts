@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Entry } from '../../../src/raft/core/types.ts'
 import { decodeJournalWrite, encodeJournalWrite } from '../../../src/store/log/records.ts'
 import { seeded } from '../../seed.ts'
@@ -20,8 +20,8 @@ const turn = fc
     ),
   }))
 
-test('a journal write round-trips, unaffected by later encoding and decoding', () => {
-  fc.assert(
+test('a journal write round-trips, unaffected by later encoding and decoding', async () => {
+  await fc.assert(
     fc.property(turn, turn, (one, other) => {
       const record = encodeJournalWrite(one)
       const decoded = decodeJournalWrite(record, 'one')

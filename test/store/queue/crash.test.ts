@@ -1,7 +1,7 @@
 /** Tests killing a process while it enqueues calls. */
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { seeded } from '../../seed.ts'
 import { outputUntilKilled, temporaryDir } from '../sample.ts'
 import { openQueueing } from './calls.ts'
@@ -10,7 +10,7 @@ const keeper = join(import.meta.dir, '../fixtures/keeper.ts')
 
 test('kill -9 loses no acknowledged call or result', async () => {
   using dir = temporaryDir()
-  const moments = fc.sample(fc.integer({ min: 0, max: 500 }), { ...seeded(), numRuns: 8 })
+  const moments = await fc.sample(fc.integer({ min: 0, max: 500 }), { ...seeded(), numRuns: 8 })
   const kept: string[] = []
   const ended = new Set<string>()
   for (const [round, forMs] of moments.entries()) {

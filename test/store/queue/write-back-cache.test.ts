@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { due, files } from '../../../src/store/queue/rows.ts'
 import { WriteBackCache } from '../../../src/store/queue/write-back-cache.ts'
 import { seeded } from '../../seed.ts'
@@ -11,7 +11,7 @@ const step = fc.tuple(
   fc.nat(3),
 )
 
-test('scans agree with a plain set, across writes and undone changes', () => {
+test('scans agree with a plain set, across writes and undone changes', async () => {
   const property = fc.property(fc.array(step, { minLength: 100, maxLength: 200 }), steps => {
     const records = new MemoryRecords()
     const cache = new WriteBackCache(records)
@@ -43,10 +43,10 @@ test('scans agree with a plain set, across writes and undone changes', () => {
     }
     for (const [name, start, number] of steps) actions[name](start, number)
   })
-  fc.assert(property, seeded(100))
+  await fc.assert(property, seeded(100))
 })
 
-test('reads agree with a plain map, across writes', () => {
+test('reads agree with a plain map, across writes', async () => {
   const steps = fc.tuple(fc.constantFrom('put', 'remove', 'get', 'get', 'write'), fc.nat(4))
   const property = fc.property(fc.array(steps, { minLength: 100 }), steps => {
     const records = new MemoryRecords()
@@ -63,5 +63,5 @@ test('reads agree with a plain map, across writes', () => {
       else records.write(cache.freeze(), () => cache.dropFrozen())
     }
   })
-  fc.assert(property, seeded(100))
+  await fc.assert(property, seeded(100))
 })

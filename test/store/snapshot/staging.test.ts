@@ -8,7 +8,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   contentsOf,
   frameBytesMax,
@@ -135,7 +135,7 @@ describe('frames', () => {
     const path = join(dir.path, 'file')
     const sizes = fc.array(fc.integer({ min: 1, max: 700_000 }), { minLength: 1, maxLength: 9 })
     await fc.assert(
-      fc.asyncProperty(fc.nat(3 * frameBytesMax), sizes, fc.nat(), async (length, cuts, skip) => {
+      fc.property(fc.nat(3 * frameBytesMax), sizes, fc.nat(), async (length, cuts, skip) => {
         writeFileSync(path, Buffer.alloc(length, 'some contents'))
         const from = skip % (length + 1)
         const sent = await collect(framesOf(path, from))

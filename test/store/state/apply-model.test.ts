@@ -1,6 +1,6 @@
 /** Tests random commands against a naive model, and against their own replay. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { App, Fn, Node, RegistryLogin, Trigger } from '../../../src/model/objects.ts'
 import type { Change, Outcome } from '../../../src/store/state/applied.ts'
 import type { Command, ObjectCommand } from '../../../src/store/state/commands.ts'
@@ -428,8 +428,8 @@ function mirror(rows: Map<string, unknown>, change: Change): void {
   else rows.set(`${change.kind} ${change.id}`, change.row)
 }
 
-test('apply agrees with the model, with the changes it reports, and with a replay', () => {
-  fc.assert(
+test('apply agrees with the model, with the changes it reports, and with a replay', async () => {
+  await fc.assert(
     fc.property(
       fc.array(command, { minLength: 20, maxLength: 120, size: 'max' }),
       fc.integer({ min: 1, max: 7 }),

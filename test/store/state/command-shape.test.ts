@@ -1,6 +1,6 @@
 /** Tests that a command from another node is logged only if every node can apply it. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { commandVersion, versionNeeded } from '../../../src/store/state/codec.ts'
 import { mayBeCommand } from '../../../src/store/state/command-shape.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
@@ -57,8 +57,8 @@ test('every accepted command can be applied', () => {
   expect(count).toBeGreaterThan(100)
 })
 
-test('validation never throws, for any value', () => {
-  fc.assert(
+test('validation never throws, for any value', async () => {
+  await fc.assert(
     fc.property(
       fc.constantFrom(...allCommands.map(({ type }) => type)),
       fc.jsonValue(),

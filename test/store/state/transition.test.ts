@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import type { Command, ObjectCommand } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
@@ -64,7 +64,7 @@ function summaryOf(state: AppState | undefined) {
   return [state?.app.config, state?.hasRedis(), state?.secretsOf(''), Object.fromEntries(fns)]
 }
 
-test('the predicted state is the one that applying the command leaves', () => {
+test('the predicted state is the one that applying the command leaves', async () => {
   const holds = fc.property(fc.array(command, { minLength: 30 }), commands => {
     using db = new StateDb(':memory:')
     const stored = { routes: new RouteTable(db.rows), state: queriesOf(db.rows) }
@@ -80,5 +80,5 @@ test('the predicted state is the one that applying the command leaves', () => {
       expect(predicted).toEqual(summaryOf(now?.before))
     }
   })
-  fc.assert(holds, seeded(40))
+  await fc.assert(holds, seeded(40))
 })

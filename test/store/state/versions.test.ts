@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Fn } from '../../../src/model/objects.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
@@ -19,7 +19,7 @@ function withFn(db: StateDb) {
 
 const at = { id: 'f', atMs: 1 }
 
-test('versions keep their code, stay bounded, and share all calls', () => {
+test('versions keep their code, stay bounded, and share all calls', async () => {
   const step = fc.record({
     version: fc.option(fc.integer({ min: 1, max: 20 }), { freq: 2 }),
     percent: fc.constantFrom(0, 0, 30, 100),
@@ -44,7 +44,7 @@ test('versions keep their code, stay bounded, and share all calls', () => {
       expect(all.length).toBeLessThanOrEqual(versionsKept + 3)
     }
   })
-  fc.assert(holds, seeded(100))
+  await fc.assert(holds, seeded(100))
 })
 
 test('a rollback leaves schedules and keys as they are now', () => {

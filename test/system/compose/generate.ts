@@ -1,6 +1,6 @@
 /** Random Compose projects, with the forms in which two readers are most likely to differ. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are the variables of Compose
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 type Text = fc.Arbitrary<string>
 

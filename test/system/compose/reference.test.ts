@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { localDisk } from '../../../src/cli/compose/disk.ts'
 import { keyRows } from '../../../src/cli/compose/keys.ts'
 import { fnRequest } from '../../../src/cli/project/request.ts'
@@ -94,13 +94,14 @@ function ofReader() {
   return { name: project.name, services: Object.fromEntries(all) }
 }
 
-test('generated files mean what they mean to Compose', () => {
+test('generated files mean what they mean to Compose', async () => {
   const property = fc.property(projects, files => {
     for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text)
     expect(ofReader()).toEqual(ofCompose())
   })
+  const plugins = [fc.defaultReporter({ includeErrorInReport: true })]
   // Shrinking would start the program thousands of times.
-  fc.assert(property, { ...seeded(40), endOnFailure: true, includeErrorInReport: true })
+  await fc.assert(property, { ...seeded(40), endOnFailure: true, noDefaultPlugins: true, plugins })
 })
 
 interface Schema {

@@ -91,14 +91,13 @@ test.each([
     expect(await firstMessageOf(url)).toBe('object')
   }
 
-  // undici 8 does not run on Node 20, so the repository's undici 6 gives Node's results.
   writeFiles(dir, { [bundledPreload]: preloadSource })
   const onBun = [process.execPath, '--preload', join(dir, bundledPreload)]
   const scripts = ['dispatchers.mjs', 'default-agent.mjs'].map(name => join(dir, name))
   const [dispatched, byDefault] = await Promise.all(
     scripts.map(script => printedBy(...onBun, script, servers.settings)),
   )
-  const reference = join(fixtures, 'dispatchers.mjs')
+  const reference = join(dir, 'dispatchers.mjs')
   expect(dispatched).toEqual(await printedBy('node', reference, servers.settings, 'own'))
   expect(byDefault).toMatchObject({ loaded: 'Bun', configured: 'node', reset: 'Bun' })
 })

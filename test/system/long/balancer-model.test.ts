@@ -1,6 +1,6 @@
 /** Placement of many calls when each node decides alone, from stale reports. */
 import { beforeEach, describe, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Cluster, callOf, chance, rewindChance, type SimFn } from '../../lb/cluster.ts'
 import { seeded } from '../../seed.ts'
 
@@ -43,8 +43,8 @@ describe('a burst of first calls', () => {
     return cluster.starts
   }
 
-  test('starts no more instances in a cluster than on a single node', () => {
-    fc.assert(
+  test('starts no more instances in a cluster than on a single node', async () => {
+    await fc.assert(
       fc.property(herd, ({ nodes, ...given }) => {
         const fn = { ...js, ...given }
         // One pool's count jumps at its thresholds: 5 starts for calls of 10 ms, 43 for 12.5 ms.
@@ -128,8 +128,8 @@ test('a flapping node causes few extra starts', () => {
   expect(cluster.starts - before).toBeLessThanOrEqual(2 * itsOwn)
 })
 
-test('a full cluster refuses calls after few tries, and tries no node twice', () => {
-  fc.assert(
+test('a full cluster refuses calls after few tries, and tries no node twice', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 2, max: 10 }), fc.constantFrom(1, 10), (nodes, concurrency) => {
       const cluster = new Cluster({ nodes, memoryMb: 256, waitingMax: 20 })
       const fn = { ...js, concurrency }

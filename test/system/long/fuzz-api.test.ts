@@ -1,6 +1,6 @@
 /** No input causes a 5xx response or stops the server. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type Harness, openApi, token } from '../../api/harness.ts'
 import { seed, seeded } from '../../seed.ts'
 
@@ -83,7 +83,7 @@ function expectServed(status: number): void {
 }
 
 test(`any path, method, query and body (FND_SEED=${seed})`, async () => {
-  const property = fc.asyncProperty(method, path, query, body, async (verb, where, what, text) => {
+  const property = fc.property(method, path, query, body, async (verb, where, what, text) => {
     const init = { method: verb, headers: { authorization: `Bearer ${token}` } }
     const hasBody = verb !== 'GET' && verb !== 'HEAD'
     const url = `http://fnd.test${where}?${what}`
@@ -101,7 +101,7 @@ test(`any object on the routes that write (FND_SEED=${seed})`, async () => {
     ['PUT', () => `/v2/fns/${fnId}`],
   )
   const valid = fc.constantFrom({}, { name: 'fuzz' }, { image: 'i', source: '/f', type: 'http' })
-  const property = fc.asyncProperty(target, object, valid, async ([verb, where], fields, base) => {
+  const property = fc.property(target, object, valid, async ([verb, where], fields, base) => {
     const text = JSON.stringify({ app_id: appId, fn_id: fnId, ...base, ...fields })
     const result = await api.call(verb, where(), text)
     expectServed(result.status)
@@ -119,7 +119,7 @@ test(`any headers (FND_SEED=${seed})`, async () => {
   const name = fc.constantFrom('authorization', 'host', 'origin', 'content-length', 'content-type')
   const text = fc.stringMatching(/^[\x20-\x7e\x80-\xff]{0,60}$/)
   const content = fc.oneof(text, fc.constantFrom('-1', '99999999999', 'NaN', '[::1', 'a b:c'))
-  const property = fc.asyncProperty(fc.dictionary(name, content), path, async (headers, where) => {
+  const property = fc.property(fc.dictionary(name, content), path, async (headers, where) => {
     const init = { method: 'POST', headers, body: '{}' }
     expectServed(await statusOf(new Request(`http://fnd.test${where}`, init)))
   })
@@ -128,7 +128,7 @@ test(`any headers (FND_SEED=${seed})`, async () => {
 
 test(`any authorization but the valid token is rejected (FND_SEED=${seed})`, async () => {
   const text = fc.stringMatching(/^[\x21-\x7e]{0,60}$/)
-  const property = fc.asyncProperty(text, async wrong => {
+  const property = fc.property(text, async wrong => {
     fc.pre(wrong !== token)
     const headers = { authorization: `Bearer ${wrong}` }
     expect(await statusOf(new Request('http://fnd.test/v2/apps', { headers }))).toBe(401)

@@ -4,7 +4,7 @@
  * transit. A crash is a copy of the files at any moment at which all writes are acknowledged.
  */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Entry } from '../../../src/raft/core/types.ts'
 import type { JournaledLog } from '../../../src/store/log/log.ts'
 import { seeded } from '../../seed.ts'
@@ -66,7 +66,7 @@ const openSmall = (dir: string) => openLog(dir, 0, 1, fileBytes)
 test('any sequence of writes matches a plain list, also after a crash', async () => {
   let crashes = 0
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 100, size: 'max' }), async steps => {
+    fc.property(fc.array(step, { minLength: 1, maxLength: 100, size: 'max' }), async steps => {
       await using stack = new AsyncDisposableStack()
       let dir = stack.use(temporaryDir()).path
       const openIn = async (path: string) => {

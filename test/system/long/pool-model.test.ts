@@ -1,6 +1,6 @@
 /** Checks random sequences of pool events against the model in `exec/pool/world.ts`. */
 import { test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Step, StepKind } from '../../exec/pool/demands.ts'
 import { takeStep } from '../../exec/pool/steps.ts'
 import { World } from '../../exec/pool/world.ts'
@@ -39,8 +39,8 @@ const found: Step[] = [
 ]
 
 for (const seed of seeds) {
-  test(`random pool histories keep every invariant (FND_SEED=${seed})`, () => {
-    fc.assert(
+  test(`random pool histories keep every invariant (FND_SEED=${seed})`, async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 150, size: 'max' }), steps => {
         const world = new World()
         for (const each of steps) takeStep(world, each)
@@ -61,9 +61,9 @@ const foundAtQuota = [
   return { what: what as StepKind, key, pick: Number(pick) }
 })
 
-test.each([...seeds])('they also keep an app within its memory quota (FND_SEED=%d)', seed => {
+test.each([...seeds])('they also keep an app within its memory quota (FND_SEED=%d)', async seed => {
   const quotas = fc.constantFrom(30, 50, 60, 90)
-  fc.assert(
+  await fc.assert(
     fc.property(quotas, fc.array(step, { maxLength: 150, size: 'max' }), (quotaMb, steps) => {
       const world = new World(quotaMb)
       for (const each of steps) takeStep(world, each)

@@ -3,7 +3,7 @@
  * times, and the process restarts at random times and replays what was not yet flushed.
  */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { CommittedEntry } from '../../../src/raft/ports.ts'
 import type { AttemptEnd, NewCall, QueueCommand } from '../../../src/store/queue/commands.ts'
 import { QueueDb } from '../../../src/store/queue/db.ts'
@@ -111,7 +111,7 @@ function idsOf(db: QueueDb, fnId: string, nowMs: number): string[] {
   }
 }
 
-test('any commands match the list model, whenever rows are flushed', () => {
+test('any commands match the list model, whenever rows are flushed', async () => {
   const property = fc.property(fc.array(event, { maxLength: 60, size: 'max' }), events => {
     const records = new MemoryRecords()
     const naive = new NaiveQueue()
@@ -146,5 +146,5 @@ test('any commands match the list model, whenever rows are flushed', () => {
       }
     }
   })
-  fc.assert(property, seeded(150))
+  await fc.assert(property, seeded(150))
 })

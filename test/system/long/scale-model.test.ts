@@ -1,6 +1,6 @@
 /** Checks the autoscaling hint on random usage histories, and on clusters that follow it. */
 import { expect, test } from 'bun:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type ScaleHint, scaleHint } from '../../../src/lb/autoscale/hint.ts'
 import { type NodeUsage, periodsMax, type Usage } from '../../../src/lb/autoscale/usage.ts'
 import { quiet, repeatUsage, withoutCores, withoutMemory } from '../../lb/usages.ts'
@@ -43,8 +43,8 @@ function choicesOf<T>(all: readonly T[], count: number): T[][] {
   )
 }
 
-test('the wanted number of nodes agrees with the hint', () => {
-  fc.assert(
+test('the wanted number of nodes agrees with the hint', async () => {
+  await fc.assert(
     fc.property(view, seen => {
       const { hint, there, wanted, findings } = scaleHint(seen)
       expect(there).toBe(seen.nodes.length + seen.missing.length)
@@ -68,9 +68,9 @@ const idleCluster: ReturnType<typeof view.generate>['value'] = {
   voters: 1,
 }
 
-test('after any scale-in, the remaining nodes could have carried the whole load', () => {
+test('after any scale-in, the remaining nodes could have carried the whole load', async () => {
   const seen = { in: 0 }
-  fc.assert(
+  await fc.assert(
     fc.property(view, ({ nodes, missing, voters }) => {
       const { hint, wanted } = scaleHint({ nodes, missing, voters })
       if (hint !== 'in') return
@@ -95,7 +95,7 @@ test('after any scale-in, the remaining nodes could have carried the whole load'
   expect(seen.in).toBeGreaterThan(0)
 })
 
-test('serial calls, and functions at their own limits, never cause a scale-out', () => {
+test('serial calls, and functions at their own limits, never cause a scale-out', async () => {
   const lone = fc.record({
     cores: share,
     own: share,
@@ -106,7 +106,7 @@ test('serial calls, and functions at their own limits, never cause a scale-out',
     refused: fc.constant(0),
   })
   const periods = fc.array(lone, { maxLength: periodsMax })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.record({ ...nodeFields, periods }), { maxLength: 5 }), nodes => {
       expect(scaleHint({ nodes, missing: [], voters: 1 }).hint).not.toBe('out')
     }),
@@ -121,12 +121,12 @@ const nodeFields = {
   memoryMb: fc.constant(1000),
 }
 
-test('an `out` hint lasts at least three minutes', () => {
+test('an `out` hint lasts at least three minutes', async () => {
   const minutes = fc.array(fc.tuple(fc.boolean(), fc.integer({ min: 1, max: 12 })), {
     minLength: 10,
     maxLength: 40,
   })
-  fc.assert(
+  await fc.assert(
     fc.property(minutes, stretches => {
       const usages = stretches.flatMap(([isShort, count]) =>
         repeatUsage(count, isShort ? withoutMemory : quiet),
@@ -181,7 +181,7 @@ class HintFollower {
   }
 }
 
-test('a cluster that follows the hint converges and never reverses', () => {
+test('a cluster that follows the hint converges and never reverses', async () => {
   // The noise repeats with the hint's window. Otherwise a load right at a threshold may cross it
   // for the first time after hours, and the hint is then right to change.
   const length = 2 * periodsMax
@@ -193,7 +193,7 @@ test('a cluster that follows the hint converges and never reverses', () => {
     memoryMb: fc.integer({ min: 100, max: 20_000 }),
     voters: fc.constantFrom(1, 3),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(load, noise, ({ count, cores, memoryMb, voters }, values) => {
       let draws = 0
       const next = () => values[draws++ % length] as number

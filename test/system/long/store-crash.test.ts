@@ -14,7 +14,7 @@ import {
   writeSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { StartError } from '../../../src/base/errors.ts'
 import { journalBytes } from '../../../src/store/log/journal.ts'
 import { noNetwork, openStore, type Store } from '../../../src/store/replica.ts'
@@ -77,7 +77,7 @@ async function replayedHash(dataDir: string): Promise<string | undefined> {
 test('kill -9 at any moment loses nothing acknowledged', async () => {
   using dir = temporaryDir()
   // The first round is short, so that the log still starts with the first entry.
-  const moments = [1, ...fc.sample(fc.integer({ min: 0, max: 400 }), seeded(5))]
+  const moments = [1, ...(await fc.sample(fc.integer({ min: 0, max: 400 }), seeded(5)))]
   const acknowledged: string[] = []
   let replayed = 0
   for (const [round, forMs] of moments.entries()) {
@@ -98,7 +98,7 @@ test('kill -9 at any moment loses nothing acknowledged', async () => {
 
 test('kill -9 around log flushes and compactions loses nothing acknowledged', async () => {
   using dir = temporaryDir()
-  const moments = fc.sample(fc.integer({ min: 0, max: 300 }), { ...seeded(), numRuns: 40 })
+  const moments = await fc.sample(fc.integer({ min: 0, max: 300 }), { ...seeded(), numRuns: 40 })
   const acknowledged: string[] = []
   let firstIndex = 1
   let cuts = 0
@@ -206,7 +206,7 @@ describe('after a crash', () => {
     const good = readFileSync(path)
     // The journal is written from its start.
     const end = Math.floor(good.length * share)
-    const offsets = fc.sample(fc.nat(end - 1), seeded(4))
+    const offsets = await fc.sample(fc.nat(end - 1), seeded(4))
     for (const offset of offsets) {
       rmSync(dir.path, { recursive: true })
       cpSync(crashed.path, dir.path, { recursive: true })

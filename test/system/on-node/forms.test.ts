@@ -33,9 +33,12 @@ describe.each([undefined, ...nodeSpecs])('%p', spec => {
   const fitting = Object.entries(forms).filter(([, form]) => spec || !form.isOnlyForNode)
   test.each(fitting)('%s', async (_, form) => {
     const name = `f${++count}`
-    const files = Object.entries(form.files).map(
-      ([path, text]) => [`${name}/${path}`, text] as const,
-    )
+    // The newest undici does not load on Node 20.
+    const undici = spec === 'nodejs=20' ? "'undici-6'" : "'undici'"
+    const files = Object.entries(form.files).map(([path, content]) => {
+      const fitted = typeof content === 'string' ? content.replace("'undici'", undici) : content
+      return [`${name}/${path}`, fitted] as const
+    })
     const flags = ['--name', name, '--memory', '256', '--runtime', spec ? 'node' : 'embedded']
     const url = await deployFiles(fnd, Object.fromEntries(files), files[0]?.[0] ?? '', ...flags)
     // The second call finds the connection that the first has left.

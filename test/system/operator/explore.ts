@@ -1,5 +1,5 @@
 /** Runs random sequences with fast-check, shrinks one that fails, and replays a given one. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Difference } from './compare.ts'
 import { DifferenceError, Operator, type OperatorOptions } from './operator.ts'
 import { labelOf, randomSteps, type Step } from './steps.ts'
@@ -115,7 +115,7 @@ export async function explore(options: ExploreOptions): Promise<Failure | undefi
   let shrinkEndMs = 0
   for (let round = 0; stepsLeft > 0 && failure === undefined; round++) {
     const startsOld = options.formerProgram !== undefined && round % 3 === 1
-    const property = fc.asyncProperty(commands, async sequence => {
+    const property = fc.property(commands, async sequence => {
       if (failure === undefined) {
         const run = new Run(options, startsOld, stepsLeft)
         failure = await run.follow(sequence)
@@ -131,7 +131,9 @@ export async function explore(options: ExploreOptions): Promise<Failure | undefi
       failure = shorter
       return false
     })
-    await fc.check(property, { seed: options.seed * 1000 + round, numRuns: 1, unbiased: true })
+    // The default plugin would throw, but the caller reports `failure` itself.
+    const plugins = { noDefaultPlugins: true, plugins: [fc.unbiased()] }
+    await fc.assert(property, { seed: options.seed * 1000 + round, numRuns: 1, ...plugins })
   }
   return failure
 }

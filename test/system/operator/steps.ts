@@ -1,5 +1,5 @@
 /** What the operator can do, as plain data, and how often it chooses each step. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 export type Workload = 'processes' | 'compose'
 

@@ -3,7 +3,7 @@
 import { describe, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { seeded } from '../../seed.ts'
 import { compileFixture } from '../../store/compile-fixture.ts'
 import {
@@ -33,7 +33,7 @@ describe('a journal that is killed', () => {
       2,
       3,
       4,
-      ...fc.sample(fc.integer({ min: 5, max: 60 }), { ...seeded(), numRuns: 12 }),
+      ...(await fc.sample(fc.integer({ min: 5, max: 60 }), { ...seeded(), numRuns: 12 })),
     ]
     let acknowledged = 0
     for (const nth of steps) {

@@ -53,6 +53,7 @@ export class Wine implements AsyncDisposable {
   }
 
   async installNode(): Promise<void> {
+    // Not every mirror of conda-forge has a newer Node for Windows.
     const node = await condaWindowsDir('nodejs=22', inRunnerNetwork)
     await $`cp -a ${node} ${this.drive}/node`
   }

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Draft } from '../../../../src/redis/replication/long/draft.ts'
 import { Overlay } from '../../../../src/redis/replication/rows/overlay.ts'
 import { encodeEffect, forEachEffect } from '../../../../src/store/redis/entry.ts'
@@ -17,7 +17,7 @@ function inRange(rows: Iterable<[string, string]>, start: string, end: string, i
   return found.sort(([a], [b]) => (a < b !== isReverse ? -1 : 1))
 }
 
-test('the overlay reads like a sorted map, however far the disk is behind', () => {
+test('the overlay reads like a sorted map, however far the disk is behind', async () => {
   const step = fc.tuple(fc.constantFrom(...kinds), key, key, fc.boolean())
   const property = fc.property(fc.array(step, { minLength: 40, maxLength: 100 }), steps => {
     const disk = new RedisMedium()
@@ -47,10 +47,10 @@ test('the overlay reads like a sorted map, however far the disk is behind', () =
       )
     }
   })
-  fc.assert(property, seeded(200))
+  await fc.assert(property, seeded(200))
 })
 
-test('a draft reads like a sorted map, and returns its own changes in order', () => {
+test('a draft reads like a sorted map, and returns its own changes in order', async () => {
   const changes = fc.array(
     fc.tuple(
       key,
@@ -88,7 +88,7 @@ test('a draft reads like a sorted map, and returns its own changes in order', ()
       expect([...draft.changes()]).toEqual([...new Map(own)].sort(([a], [b]) => (a < b ? -1 : 1)))
     },
   )
-  fc.assert(property, seeded(200))
+  await fc.assert(property, seeded(200))
 })
 
 test('LMDB orders keys by their bytes, with an inclusive start and an exclusive end', async () => {
