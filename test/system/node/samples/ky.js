@@ -17,7 +17,7 @@ export default sample({
   },
   async errorBody() {
     const url = await serve((_, response) => response.writeHead(422).end('the reason'))
-    return failure(ky(url), error => error.response.text())
+    return failure(ky(url), error => error.data)
   },
   async downloadProgress() {
     let bytes = 0

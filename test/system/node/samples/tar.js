@@ -1,5 +1,5 @@
-import { once } from 'node:events'
 import { mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { buffer } from 'node:stream/consumers'
 import * as tar from 'tar'
 import { digest, failure, sample } from './support/observe.js'
 import { temporaryDir } from './support/streams.js'
@@ -9,13 +9,15 @@ const content = Buffer.alloc(3_000_000, 'abc')
 async function pack(options) {
   const cwd = await temporaryDir()
   await writeFile(`${cwd}/ä.bin`, content, { mode: 0o700 })
-  return tar.create({ cwd, ...options }, ['ä.bin']).concat()
+  return buffer(tar.create({ cwd, ...options }, ['ä.bin']))
 }
 
 async function unpack(bytes, options) {
   const cwd = `${await temporaryDir()}/inside`
   await mkdir(cwd)
-  await once(tar.extract({ cwd, ...options }).end(bytes), 'close')
+  const file = `${await temporaryDir()}/archive.tar`
+  await writeFile(file, bytes)
+  await tar.extract({ cwd, file, ...options })
   return cwd
 }
 
@@ -26,6 +28,6 @@ export default sample({
   },
   parentDirectory: async () => readdir(`${await unpack(await pack({ prefix: '..' }))}/..`),
   truncated: async () =>
-    failure(unpack((await pack({ gzip: true })).subarray(0, 1000), { strict: true, sync: true })),
+    failure(unpack((await pack({ gzip: true })).subarray(0, 1000), { strict: true })),
   noArchive: () => failure(unpack(content.subarray(0, 2000), { strict: true })),
 })
