@@ -10,7 +10,8 @@ const installScript = `
   shift
   [ -e "$dir/installed" ] && exit
   rm -rf "$dir"
-  micromamba create -y -q -p "$dir" -c conda-forge "$@"
+  micromamba create -y -p "$dir" -c conda-forge "$@" >"$dir.log" 2>&1 ||
+    { tail "$dir.log" >&2; exit 1; }
   touch "$dir/installed"`
 
 /** Returns the path of the program. Its first use installs it from conda-forge. */
