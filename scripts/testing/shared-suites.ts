@@ -2,10 +2,12 @@
  * The suites in ../shared: etcd's scenarios for the Raft core, the promises of released versions,
  * sample functions and applications, single cases, and Redis libraries. Each counts as one test.
  */
-import { existsSync, mkdirSync, readdirSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempDisposableSync, readdirSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { inOwnNetwork, root, runCommand } from './command.ts'
 import type { Job, Outcome, Sharing } from './job.ts'
+import { copyPinned } from './pin-samples.ts'
 import { timeOf } from './times.ts'
 
 const shared = join(root, '../shared')
@@ -51,11 +53,16 @@ export async function casesWith(
 /** The runner installs the samples that the cache lacks, which only one run may do at a time. */
 function samples(title: string, folder: string, args: readonly string[] = [binary]): Job {
   const cache = join(sampleCache, title.replace(/\/.*/, ''))
-  const flags = ['--cases', join(shared, folder), '--cache', cache]
-  const runner = ['node', join(shared, 'zoo/run.mjs'), ...args, ...flags]
+  const runner = ['node', join(shared, 'zoo/run.mjs'), ...args, '--cache', cache]
+  async function run(): Promise<Outcome> {
+    using copy = mkdtempDisposableSync(join(tmpdir(), 'fnd-samples-'))
+    copyPinned(join(shared, folder), copy.path)
+    return await runSuite(['flock', '--no-fork', sampleCache, ...runner, '--cases', copy.path])
+  }
+  const name = `shared/${title}`
   // A function has 5 s to start, which NestJS misses on a fraction of a core. An application has a
   // minute, and Sails needs a core for half of it.
-  return suite(title, ['flock', '--no-fork', sampleCache, ...runner], 'alone')
+  return { name, sharing: 'alone', expected: timeOf(name), run }
 }
 
 /** `Bun.serve` and the global `Worker` exist only on the embedded runtime. */
