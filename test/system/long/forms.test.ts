@@ -29,7 +29,7 @@ function deploy(code: string | Files, ...flags: string[]): Promise<string> {
 const textAt = async (url: string, init?: RequestInit) => (await fetch(url, init)).text()
 
 const hono = `import { Hono } from 'hono'
-  import { handle } from 'hono/vercel'
+  import { handle } from '@hono/vercel'
   const app = new Hono().get('/below', c => c.text('fine'));`
 
 const apps: Record<string, string | Files> = {
@@ -91,7 +91,7 @@ const apps: Record<string, string | Files> = {
   },
   'static files': {
     'main.ts': `import { Hono } from 'hono'
-      import { serveStatic as files } from 'hono/bun'
+      import { serveStatic as files } from '@hono/bun'
       export default new Hono().use(files({ root: './public' }))`,
     'public/below': 'fine',
   },
