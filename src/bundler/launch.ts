@@ -82,7 +82,7 @@ function cloudflareHeadersOf({ own, files }: Traced, hasWranglerConfig: boolean)
   const all = [...own.values(), ...packaged.map(path => readFileSync(path, 'latin1'))]
   const uses = (header: RegExp) => all.some(code => header.test(code))
   return {
-    ...(uses(/cf-connecting-ip|"hono\/cloudflare-workers"/i) ? { connectingIp: true } : {}),
+    ...(uses(/cf-connecting-ip|"@?hono\/cloudflare-workers"/i) ? { connectingIp: true } : {}),
     ...(uses(/content-encoding/i) ? { encodesBody: true } : {}),
   }
 }

@@ -136,3 +136,12 @@ test("with a wrangler file, a package may name Cloudflare's headers", () => {
   writeFileSync(join(root, 'wrangler.toml'), 'main = "main.ts"')
   expect(bundleModule(join(root, 'main.ts')).manifest.connectingIp).toBe(true)
 })
+
+test.each(['hono', '@hono'])("%s/cloudflare-workers gets the client's address", prefix => {
+  const name = `${prefix}/cloudflare-workers`
+  const adapter = join(dir, 'node_modules', name)
+  mkdirSync(adapter, { recursive: true })
+  writeFileSync(join(adapter, 'index.js'), 'export const getConnInfo = () => new Response()')
+  const main = `import { getConnInfo } from '${name}'\nexport default getConnInfo`
+  expect(manifestOf(main).connectingIp).toBe(true)
+})
