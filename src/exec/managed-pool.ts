@@ -94,6 +94,11 @@ export class ManagedPool {
     this.changePool(() => this.#pool.keep(key, keep, this.#now()), this.specs.get(key))
   }
 
+  /** Whether this node restarts the function's one always-on instance. */
+  keepsOne(key: string): boolean {
+    return !this.#pool.isKeeping(key, { keepsOne: false })
+  }
+
   holdingOf(key: string): Holding {
     return this.#pool.holdingOf(key)
   }

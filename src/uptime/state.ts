@@ -152,6 +152,11 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
     return { state: 'down', reason: `it does not start: ${failed.reason}`, hint, ageMs }
   }
 
+  const startingMs = least(all.map(one => one.startingMs))
+  const obstacle = upMs.length === 0 && startingMs === undefined ? obstacleOf(nodes) : undefined
+  // A drained node does not restart the service, so it is no longer in a crash loop.
+  if (obstacle === drainObstacle) return blockedBy(obstacle, endedAgeMs)
+
   const crashes = merge(all.map(one => one.crashes))
   if (crashes && crashes.count >= crashLoopFrom.web) {
     const reason = `it has exited ${crashes.count} times, last with ${crashes.reason}`
@@ -172,18 +177,17 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
     return { state: 'up', reason: countOf(upMs.length, 'instance') + rest, ageMs, isUnproven }
   }
 
-  const startingMs = least(all.map(one => one.startingMs))
-  const obstacle = obstacleOf(nodes)
-  if (startingMs === undefined && obstacle !== undefined) {
-    const hint = obstacleHints[obstacle] ?? memoryHint
-    return { state: 'down', reason: obstacle, hint, ageMs: endedAgeMs }
-  }
+  if (obstacle !== undefined) return blockedBy(obstacle, endedAgeMs)
   if (startingMs === undefined && count === 0) {
     return { state: 'sleeping', reason: 'the next request starts it', ageMs: endedAgeMs }
   }
   const outage = outageDuringStart(all, crashes)
   if (outage !== undefined) return { state: 'down', ...outage, hint, isUnproven: true }
   return { state: 'starting', reason: whyStarting(nodes, crashes), ageMs: startingMs }
+}
+
+function blockedBy(obstacle: string, ageMs: number | undefined): Verdict {
+  return { state: 'down', reason: obstacle, hint: obstacleHints[obstacle] ?? memoryHint, ageMs }
 }
 
 /**

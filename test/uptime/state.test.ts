@@ -70,6 +70,15 @@ test('a drained node is an obstacle only if no other node can start the service'
   expect(verdict(drained, { ...ended, obstacle: 'no memory' }).reason).toBe('no memory')
 })
 
+test('a drain ends a crash loop, once the last instance is gone', () => {
+  const verdict = (events: string) =>
+    stateOf(web, { ...nothing, nodes: [{ ...node(events, 9), obstacle: drainObstacle }] })
+  const twoCrashes = `${run(0, 4)} ${run(4, 8)}`
+  expect(verdict(twoCrashes)).toMatchObject({ state: 'down', reason: drainObstacle })
+  expect(verdict(`${twoCrashes} starting@8`).state).toBe('crashing')
+  expect(verdict(`${twoCrashes} ${up(8)}`).state).toBe('crashing')
+})
+
 test('a node that cannot run the service gives the reason only if no other reports', () => {
   const ended = node(`${up(2)} stopping@5 gone@5`, 9)
   const unfit = { ...ended, obstacle: unfitObstacle }
