@@ -3,6 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
+import { combineChanges } from '../../model/deploys/combine.ts'
 import { type DeployMark, type DeployRecord, findOwnRecord } from '../../model/deploys/record.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import {
@@ -74,8 +75,14 @@ export class WantedFilesControl {
       .filter(fn => !runsOnce(fn) && !reverted.includes(fn.name))
       .filter(fn => state.currentVersion(fn).number !== undone[at]?.versions[fn.name])
     const sources = filesAfterRollback(state.wantedFiles(appId), former, switched)
+    const changes = undone.map(({ number }) => state.deployChanges(appId, number))
+    const versionAtSave = (name: string): number | undefined =>
+      changes[at]?.fns.find(one => one.before?.fn.name === name)?.before?.version ??
+      undone[at]?.versions[name]
     // A service may go back to a version that it was switched to between two of these deploys.
-    const isIncomplete = undone.length > 1
+    const isIncomplete = combineChanges(changes).fns.some(
+      ({ before }) => before !== undefined && before.version !== versionAtSave(before.fn.name),
+    )
     return [...commands, { type: 'files.set', appId, sources, isIncomplete }]
   }
 

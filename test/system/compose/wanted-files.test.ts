@@ -110,6 +110,20 @@ test("an app's rollback has the same files with or without that of a stopped ser
   await stack.ok('stop paused')
 })
 
+test('a stopped service does not take the files further back after a failed deploy', async () => {
+  using stack = new SharedFolderStack(fnd, 'idle')
+  await stack.release('one')
+  await stack.ok('stop idle/worker')
+  await stack.release('two')
+  await stack.sh('web', 'touch /data/busy')
+  await stack.release('three', { code: 1 })
+  await stack.sh('web', 'rm /data/busy')
+  await stack.release('three')
+  await stack.ok('rollback idle --yes')
+  expect(await stack.sh('web', 'cat /site/page /tmp/loaded')).toBe('twotwo')
+  await stack.ok('stop idle')
+})
+
 /** It reads the page at once, waits while `/data/slow` exists, and fails if `/data/broken` does. */
 const slowWorker = {
   ...sharingServices.worker,
