@@ -84,7 +84,6 @@ function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   const isBroken = source.failsAt === 'start'
   const version = { release: source.web, files: source.files, config, isBroken }
   app.host = source.host
-  if (flag === '--prune') app.config = 0
   if (flag === '--traffic=50%' && web !== undefined) {
     web.canary = web.versions.push({ ...version, previous: web.current }) - 1
     return { isDone: true, hasJob }
@@ -92,7 +91,11 @@ function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   store(app, 'web', version)
   store(app, source.helper, { release: 1, files: source.files, config: 0, isBroken: false })
   model.leftOver = source.helper === 'mail' ? 'post' : 'mail'
-  if (flag === '--prune') delete app.services[model.leftOver]
+  if (flag === '--prune') {
+    delete app.services[model.leftOver]
+    // This comes last, because a version that keeps serving also keeps the app's former config.
+    app.config = 0
+  }
   if (!isBroken) app.files = source.files
   return { isDone: !isBroken, hasJob }
 }
