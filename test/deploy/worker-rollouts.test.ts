@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { descendants, Fnd } from '../e2e/fnd.ts'
+import { commandOf, isAlive } from '../processes.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
@@ -60,4 +61,14 @@ test.concurrent('types that crashed before, end with 0 or run once fail no chang
   expect(await eventsOf(user, 'repair', 1)).toBe('>good')
   user.write({ Procfile: `${worker}clock: ./missing\n` })
   expect(await user.fails(deploy)).toContain('clock.1 ended with exit code 127')
+}, 120_000)
+
+test.concurrent("a running worker's children end when fnd is killed", async () => {
+  await using killed = await Fnd.start()
+  using user = new Workspace(killed, { ...files, Procfile: worker })
+  await user.ok('deploy . --app orphans --name main --memory 64 --config WORD=one')
+  const isSleep = (pid: number) => commandOf(pid)[0] === 'sleep'
+  const child = await until(() => descendants(killed.pid).find(isSleep), 'the child runs')
+  await killed.stop('SIGKILL')
+  await until(() => !isAlive(child), 'the child has ended', 20_000)
 }, 120_000)

@@ -19,7 +19,7 @@ import type { FunctionContent } from '../../src/bundler/bundle.ts'
 import { packBundle } from '../../src/bundler/pack.ts'
 import { checkedFetch, type Release } from '../api/responses.ts'
 import { Launcher } from '../launcher.ts'
-import { isAlive } from '../processes.ts'
+import { isAlive, killWithHomeBelow } from '../processes.ts'
 import { until } from '../until.ts'
 
 /** `FND_BINARY` selects a build other than that of `npm test`. */
@@ -209,8 +209,13 @@ export class Fnd extends Launcher implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.stop('SIGKILL')
+    // At the level `process`, the children of a stopping service outlive fnd until its next start.
+    const leavesProcesses = this.logText().includes('"isolation":"process"')
     // Functions exit with fnd, and hold mounts below the directory until then.
-    await until(() => processesOf(this.dataDir).length === 0)
+    await until(() => {
+      if (leavesProcesses) killWithHomeBelow(this.dataDir)
+      return processesOf(this.dataDir).length === 0
+    }, `the processes of ${this.dataDir} have ended`)
     await removeCgroupsOf(this.dataDir)
     const faults = this.expectsFaults ? [] : this.#loggedFaults()
     rmSync(this.dir, { recursive: true, force: true })
