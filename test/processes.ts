@@ -27,17 +27,6 @@ export function commandOf(pid: number): string[] {
   return procFile(pid, 'cmdline').split('\0').slice(0, -1)
 }
 
-export function killWithHomeBelow(dir: string): void {
-  for (const pid of processIds()) {
-    if (!`\0${procFile(pid, 'environ')}`.includes(`\0HOME=${dir}/`)) continue
-    try {
-      process.kill(pid, 'SIGKILL')
-    } catch (cause) {
-      if ((cause as NodeJS.ErrnoException).code !== 'ESRCH') throw cause
-    }
-  }
-}
-
 /** How often the main thread has gone to sleep, which it does once after each piece of work. */
 export function wakeUpsOf(pid: number): number {
   const status = readFileSync(`/proc/${pid}/status`, 'utf8')

@@ -142,9 +142,10 @@ export class LocalServices {
     // A drained node still keeps a minimum of instances, and services with private ports.
     const needsKeeper =
       isKeptWarm(route.fn) && spec.instancesMin === 0 && !hasPrivatePorts(route.fn)
-    const isDrained = cluster.store.state.node(cluster.nodeId)?.state === 'draining'
     // The node gives a service up a moment after the drain, and restarts it until then.
-    if (needsKeeper && isDrained && !exec.runner.pool.keepsOne(spec.key)) return drainObstacle
+    const isNotKeptHere = needsKeeper && !exec.runner.pool.keepsOne(spec.key)
+    if (isNotKeptHere && cluster.store.state.node(cluster.nodeId)?.state === 'draining')
+      return drainObstacle
     if (!exec.specs.isLocal(route)) return undefined
     if (exec.runner.pool.holdingOf(spec.key).roomMb >= spec.memoryMb) return undefined
     const quota = Number.isFinite(quotaMbOf(route.app)) ? " within the app's memory quota" : ''

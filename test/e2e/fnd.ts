@@ -17,9 +17,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { FunctionContent } from '../../src/bundler/bundle.ts'
 import { packBundle } from '../../src/bundler/pack.ts'
+import { allPids, killAll, pidsWithEnv } from '../../src/exec/process/proc.ts'
 import { checkedFetch, type Release } from '../api/responses.ts'
 import { Launcher } from '../launcher.ts'
-import { isAlive, killWithHomeBelow } from '../processes.ts'
+import { isAlive } from '../processes.ts'
 import { until } from '../until.ts'
 
 /** `FND_BINARY` selects a build other than that of `npm test`. */
@@ -213,7 +214,7 @@ export class Fnd extends Launcher implements AsyncDisposable {
     const leavesProcesses = this.logText().includes('"isolation":"process"')
     // Functions exit with fnd, and hold mounts below the directory until then.
     await until(() => {
-      if (leavesProcesses) killWithHomeBelow(this.dataDir)
+      if (leavesProcesses) killAll(pidsWithEnv(`HOME=${this.dataDir}/`, allPids()))
       return processesOf(this.dataDir).length === 0
     }, `the processes of ${this.dataDir} have ended`)
     await removeCgroupsOf(this.dataDir)
