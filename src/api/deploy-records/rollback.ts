@@ -56,7 +56,7 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
       `warning: this skips deploy ${number}, which ran a job but changed no service, ` +
         `and undoes deploy ${undone.number}`,
     )
-  const commands = deps.wantedFiles.completeRollback(app.id, targets, plan)
+  const commands = deps.wantedFiles.completeRollback(app, targets, plan)
   if (commands.length > batchMax)
     throw impossible(`a rollback can make at most ${batchMax} changes; deploy the earlier files`)
   const first = targets.at(-1)?.number ?? Infinity

@@ -5,16 +5,18 @@ import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { combineChanges } from '../../model/deploys/combine.ts'
 import { type DeployMark, type DeployRecord, findOwnRecord } from '../../model/deploys/record.ts'
+import { served } from '../../model/deploys/rollout.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import {
   areSame,
   fileSourcesOf,
+  filesAfterChange,
   filesAfterFailure,
   filesAfterRollback,
   includesAll,
   type WantedFiles,
 } from '../../model/named-volumes/wanted-files.ts'
-import type { Fn } from '../../model/objects.ts'
+import type { App, Fn } from '../../model/objects.ts'
 import { volumeSettings } from '../../model/volumes/volume-settings.ts'
 import { notice } from '../../model/warnings/notices.ts'
 import type { ReleasePlan } from '../../processes/types.ts'
@@ -61,11 +63,12 @@ export class WantedFilesControl {
    * Without saved files, as for a record of 0.8.0, the files follow the services that go back.
    */
   completeRollback(
-    appId: string,
+    app: App,
     undone: readonly DeployRecord[],
     { commands, keptSwitches }: Pick<RollbackPlan, 'commands' | 'keptSwitches'>,
   ): readonly ObjectCommand[] {
     const { state } = this.#cluster
+    const appId = app.id
     const saved = undone.map(record => state.filesBeforeDeploy(appId, record))
     const at = saved.findLastIndex(Boolean)
     const former = saved[at]
@@ -74,16 +77,20 @@ export class WantedFilesControl {
     const switched = this.#fnsOf(appId)
       .filter(fn => !runsOnce(fn) && !reverted.includes(fn.name))
       .filter(fn => state.currentVersion(fn).number !== undone[at]?.versions[fn.name])
-    const sources = filesAfterRollback(state.wantedFiles(appId), former, switched)
     const changes = undone.map(({ number }) => state.deployChanges(appId, number))
     const versionAtSave = (name: string): number | undefined =>
       changes[at]?.fns.find(one => one.before?.fn.name === name)?.before?.version ??
       undone[at]?.versions[name]
     // A service may go back to a version that it was switched to between two of these deploys.
-    const isIncomplete = combineChanges(changes).fns.some(
-      ({ before }) => before !== undefined && before.version !== versionAtSave(before.fn.name),
+    const switchedBetween = combineChanges(changes)
+      .fns.flatMap(({ before }) => before ?? [])
+      .filter(({ fn, version }) => version !== versionAtSave(fn.name))
+      .map(recorded => served({ app, ...recorded }).fn)
+    const sources = switchedBetween.reduce<WantedFiles>(
+      (files, fn) => filesAfterChange(files, undefined, fn),
+      filesAfterRollback(state.wantedFiles(appId), former, switched),
     )
-    return [...commands, { type: 'files.set', appId, sources, isIncomplete }]
+    return [...commands, { type: 'files.set', appId, sources }]
   }
 
   /** For the rollback of an app. */

@@ -90,10 +90,8 @@ test('a rollback to before a deploy of an earlier release follows the services',
   using shop = openShop()
   shop.deploy('web', 2)
   shop.run({ type: 'cluster.version', version: 12 })
-  const sources = shop.state.wantedFiles('a')
   const back = { type: 'fn.traffic', id: 'web', atMs: 4, shares: [{ version: 1, percent: 100 }] }
-  const commands = [back, { type: 'files.set', appId: 'a', sources, isIncomplete: true }]
-  shop.run({ type: 'batch', commands } as Command)
+  shop.run({ type: 'batch', commands: [back] } as Command)
   expect(shop.wanted()).toBe('web1 worker1 job1')
 })
 

@@ -124,6 +124,21 @@ test('a stopped service does not take the files further back after a failed depl
   await stack.ok('stop idle')
 })
 
+test('the files follow a rollback between two deploys, and not a stopped service', async () => {
+  using stack = new SharedFolderStack(fnd, 'manual')
+  await stack.release('one')
+  await stack.ok('stop manual/worker')
+  for (const page of ['two', 'three']) await stack.release(page)
+  await stack.sh('web', 'touch /data/busy')
+  await stack.release('four', { code: 1 })
+  await stack.ok('rollback manual/web v2 --yes')
+  await stack.sh('web', 'rm /data/busy')
+  await stack.release('four')
+  await stack.ok('rollback manual --yes')
+  expect(await stack.sh('web', 'cat /site/page /tmp/loaded')).toBe('twotwo')
+  await stack.ok('stop manual')
+})
+
 /** It reads the page at once, waits while `/data/slow` exists, and fails if `/data/broken` does. */
 const slowWorker = {
   ...sharingServices.worker,

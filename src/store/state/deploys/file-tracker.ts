@@ -57,9 +57,8 @@ export function prepareWantedFiles(tx: Tx, command: Command): (() => void) | und
         ...changes.flatMap(({ before }) => (before?.appId === appId ? before : [])),
       ]
       const stored = findWantedFiles(tx, appId, '')
-      const former =
-        (replaced.has(appId) ? replaced.get(appId) : stored) ?? presumedFilesOf(tx, services)
-      const isSet = setting.some(one => one.appId === appId && !one.isIncomplete)
+      const isSet = replaced.has(appId)
+      const former = (isSet ? replaced.get(appId) : stored) ?? presumedFilesOf(tx, services)
       let wanted = stored ?? former
       for (const change of isSet ? [] : followed.filter(one => appIdOf(one) === appId)) {
         const { before, after } = change

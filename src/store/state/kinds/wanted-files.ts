@@ -33,12 +33,7 @@ export type WantedFilesCommand = CommandOf<typeof rules>
 const rules = {
   'files.set': rule(
     wantedFilesSince,
-    {
-      appId: is.text,
-      sources: is.array(isFileSource),
-      /** The services that the same batch switches to other files then come before `sources`. */
-      isIncomplete: is.optional(is.boolean),
-    },
+    { appId: is.text, sources: is.array(isFileSource) },
     (tx, { appId, sources }) => {
       if (findApp(tx, appId) === undefined) return conflict('app-not-found')
       putWantedFiles(tx, appId, '', sources)
