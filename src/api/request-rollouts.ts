@@ -13,6 +13,8 @@ export class RequestRollouts {
   readonly #request: Request
   readonly #fns = new Map<string, Fn>()
   #id: string | undefined
+  /** The functions whose rollouts an earlier change has started. */
+  readonly #earlier = new Set<string>()
   /** The functions whose state the client should check afterwards. */
   readonly #changed = new Set<string>()
   #state: 'running' | 'done' | 'failed' = 'running'
@@ -33,12 +35,18 @@ export class RequestRollouts {
     if (!outcome.ok) return outcome
     this.includeInCheck(resultIds)
     if (fns.length > 0) this.#id = command.rollout?.id ?? this.#id
-    await this.follow(fns)
+    await this.#follow(fns)
     return outcome
   }
 
-  /** Makes the request, or else its client, wait for the rollouts of these functions too. */
-  async follow(fns: readonly Fn[]): Promise<void> {
+  /** Makes the result of the request depend on these rollouts of earlier changes too. */
+  followEarlier(fns: readonly Fn[]): Promise<void> {
+    for (const { id } of fns) this.#earlier.add(id)
+    return this.#follow(fns)
+  }
+
+  /** Makes the request, or else its client, wait for the rollouts of these functions. */
+  async #follow(fns: readonly Fn[]): Promise<void> {
     if (fns.length === 0) return
     for (const fn of fns) this.#fns.set(fn.id, fn)
     if (prefers(this.#request, 'respond-async')) return
@@ -64,6 +72,7 @@ export class RequestRollouts {
     const owner = other === undefined ? `fns/${fn.id}` : `apps/${fn.appId}`
     headers.set('fnd-rollout', this.#state)
     if (this.#id !== undefined) headers.set('fnd-rollout-id', this.#id)
+    if (this.#earlier.size > 0) headers.set('fnd-rollout-earlier-fns', [...this.#earlier].join())
     headers.set('fnd-rollout-path', `/fnd/v1/${owner}/rollouts`)
   }
 }

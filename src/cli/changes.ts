@@ -34,10 +34,11 @@ export async function sendChange<Key extends RouteKey>(
   const path = headers.get('fnd-rollout-path')
   const id = headers.get('fnd-rollout-id') ?? undefined
   const fnId = 'fn_id' in input ? String(input.fn_id) : undefined
+  const earlierFnIds = headers.get('fnd-rollout-earlier-fns')?.split(',')
   return {
     response,
     changed: headers.get('fnd-changed-fns')?.split(',') ?? [],
-    rollouts: path?.startsWith('/fnd/v1/') ? { path, id, sentMs, fnId } : undefined,
+    rollouts: path?.startsWith('/fnd/v1/') ? { path, id, sentMs, fnId, earlierFnIds } : undefined,
   }
 }
 

@@ -21,12 +21,12 @@ export interface StartedRollouts {
   readonly isPartial?: boolean
   /** Set if the change is to one function. Its path may still list the whole app. */
   readonly fnId?: string | undefined
+  /** The functions whose rollouts an earlier change has started, and on which this one depends. */
+  readonly earlierFnIds?: readonly string[] | undefined
 }
 
 interface FailedRollout extends RolloutStatus {
   readonly isSuperseded: boolean
-  /** False if it had already failed when the wait began. */
-  readonly wasAwaited: boolean
 }
 
 export interface EndedRollouts {
@@ -66,11 +66,12 @@ export async function followRollouts(
 }
 
 /** The list of an app also has the rollouts that have failed after other changes. */
-function failsChange(rollout: FailedRollout, { id, isPartial, fnId }: StartedRollouts): boolean {
+function failsChange(rollout: FailedRollout, started: StartedRollouts): boolean {
+  const { id, isPartial, fnId, earlierFnIds = [] } = started
   if (rollout.isSuperseded || rollout.id === id) return true
   if (isPartial) return false
   // A service that an earlier change is restarting may fail on the files that this one has set.
-  return fnId === undefined || rollout.fn_id === fnId || rollout.wasAwaited
+  return fnId === undefined || rollout.fn_id === fnId || earlierFnIds.includes(rollout.fn_id)
 }
 
 /** Shows the progress until the rollouts have ended. */
@@ -84,7 +85,6 @@ export async function waitForRollouts(
   const own = new Set<string>()
   const isSuperseded = (one: RolloutStatus) =>
     own.has(one.fn_id) && typeof one.id === 'string' && one.id !== id
-  const awaited = new Set<string>()
   let items: readonly RolloutStatus[] = []
   using _ = terminal.interrupts.explain(() => interruptionOf(items))
   for (;;) {
@@ -95,7 +95,6 @@ export async function waitForRollouts(
     const open = items.filter(
       ({ state }) => state === 'running' || (state === 'warming' && flags.check !== false),
     )
-    for (const one of open) awaited.add(one.fn_id)
     const passedMs = performance.now() - startedMs
     const lines = open.flatMap(one => (one.has_pause || passedMs >= quietMs ? progressOf(one) : []))
     lines.push(...items.filter(isSuperseded).map(supersededNote))
@@ -104,11 +103,7 @@ export async function waitForRollouts(
     if (open.length === 0) {
       const failed = items.filter(one => one.failure !== undefined)
       return {
-        failed: failed.map(one => ({
-          ...one,
-          isSuperseded: isSuperseded(one),
-          wasAwaited: awaited.has(one.fn_id),
-        })),
+        failed: failed.map(one => ({ ...one, isSuperseded: isSuperseded(one) })),
         rootErrors: (list.root_errors ?? []).filter(
           one => one.age_ms <= performance.now() - sentMs,
         ),

@@ -190,7 +190,7 @@ export class WantedFilesControl {
     }
     // A restart would begin a failed rollout again.
     await this.#update(adminRequest, fns, fn => !this.#hasRollout(fn.id) || isInEarlierRollout(fn))
-    await rollouts.follow(this.#withWantedFiles(fns).filter(isInEarlierRollout))
+    await rollouts.followEarlier(this.#withWantedFiles(fns).filter(isInEarlierRollout))
   }
 
   /** Applies the wanted files, and restarts those of `fns` whose files have changed as they ran. */

@@ -187,6 +187,37 @@ test.each([
   await stack.ok(`stop ${app}`)
 })
 
+test('a rollback fails with an earlier restart, even before its first poll', async () => {
+  using stack = new SharedFolderStack(fnd, 'quick')
+  const services = { worker: slowWorker }
+  await stack.release('one', {}, services)
+  const web = { ...sharingServices.web, environment: { COLOR: 'red' } }
+  await stack.release('one', {}, { ...services, web })
+  await stack.sh('web', 'touch /data/slow')
+  await stack.ok('restart quick/worker --yes --no-wait')
+  await using proxy = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    idleTimeout: 0,
+    async fetch(request) {
+      const { pathname, search } = new URL(request.url)
+      const forward = () => fetch(new Request(fnd.url + pathname + search, request.clone()))
+      if (/apps.*rollouts$/.test(pathname)) {
+        const hasFailed = async () => {
+          await stack.sh('web', 'mv /data/slow /data/broken')
+          return (await (await forward()).text()).includes('"state":"failed"')
+        }
+        await until(hasFailed, 'the restart of the worker fails', 60_000)
+      }
+      return forward()
+    },
+  })
+  const server = { url: proxy.url.origin, token: fnd.token }
+  const { code, stderr } = await stack.run('rollback quick/web --yes', { server })
+  expect(`${code} ${stderr}`).toMatch(/^1 .*quick\/worker does not start/s)
+  await stack.ok('stop quick')
+})
+
 test("one service's rollback does not fail for the earlier failure of another", async () => {
   using stack = new SharedFolderStack(fnd, 'forum')
   const start = '[ -z "$$BROKEN" ] && exec httpd -f -p 8080 -h /www'
