@@ -18,11 +18,11 @@ type Exported =
   | `luaL_${'newstate' | 'loadbuffer' | 'ref' | 'where' | 'argerror'}`
   | `luaL_${'checklstring' | 'checknumber' | 'optinteger'}`
   | `luaopen_${'base' | 'table' | 'string' | 'math'}`
-  | `stack${'Save' | 'Restore'}`
+  | '_emscripten_stack_restore'
   | 'setThrew'
   | 'malloc'
   | 'free'
-  | 'emscripten_stack_init'
+  | `emscripten_stack_${'init' | 'get_current'}`
   | '__wasm_call_ctors'
 
 type Native = (...args: number[]) => number
@@ -120,19 +120,18 @@ export class Machine {
   private importsOf(module: WebAssembly.Module): Bun.WebAssembly.Imports {
     const provided: Record<string, (a: number, b: number, c: number) => unknown> = {
       invoke_vii: (pointer, a, b) => {
-        const stack = this.api.stackSave()
+        const stack = this.api.emscripten_stack_get_current()
         try {
           ;(this.api.__indirect_function_table.get(pointer) as Native)(a, b)
         } catch (thrown) {
           if (thrown !== longJump) throw thrown
-          this.api.stackRestore(stack)
+          this.api._emscripten_stack_restore(stack)
           this.api.setThrew(1, 0)
         }
       },
       _emscripten_throw_longjmp: () => {
         throw longJump
       },
-      emscripten_memcpy_js: (to, from, length) => this.heap.copyWithin(to, from, from + length),
       // Memory starts as zeros, which say that there is no environment.
       environ_sizes_get: () => 0,
       environ_get: () => 0,

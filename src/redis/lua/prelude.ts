@@ -33,12 +33,9 @@ local function less(a, b) return a < b end
 function table.sort(list, compare) sort(list, compare or less) end
 
 -- The native functions would cut integers to 32 bits.
-local format, sub, byte = string.format, string.sub, string.byte
+local format, sub = string.format, string.sub
 local toNumber, widen, match = tonumber, integers.widen, patterns.match
-local function position(at) return type(at) == 'number' and at >= 2^31 and 2^31 - 1 or at end
 function string.format(...) return format(widen(...)) end
-function string.sub(text, from, to) return sub(text, position(from), position(to)) end
-function string.byte(text, from, to) return byte(text, position(from), position(to)) end
 function tonumber(value, base)
   local number = toNumber(value, base)
   if base == nil or number == nil or toNumber(base) == 10 then return number end

@@ -78,6 +78,7 @@ compareRandom('integers beyond 32 bits', dice => {
       `return string.format('%d', ARGV[1] .. '0')`,
       `return show(tonumber(ARGV[1], ${dice.pick([2, 8, 10, 16])}), tonumber('0x1' .. ARGV[1], 16))`,
       `return show(('abc'):sub(${number}), ('abc'):sub(2, ${number}), ('abc'):byte(1, ${number}))`,
+      `return show(('abc'):find('c', ${number}))`,
     ]),
     digits,
   ]
