@@ -4,10 +4,11 @@
  * passed or not. It exits with 0 only if every step that this machine can run has passed. Needs
  * root and an idle machine.
  *
- * Results and logs are kept in dist/release-check for each version. They outlast later commits, so
- * that a small fix costs only the steps that it can affect.
+ * The results are in release/results.json, which is committed, so that another machine can continue
+ * the check. They outlast later commits of the same version, so that a small fix costs only the
+ * steps that it can affect. The logs are in dist/release-check.
  */
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs'
+import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import type { Figure } from '../bench/figures.ts'
@@ -18,9 +19,11 @@ import {
   dueSteps,
   type Outcome,
   outcomeOf,
-  type Result,
+  type ResultsFile,
+  resultsOf,
   summaryOf,
   tableOf,
+  withRelativePaths,
 } from './release/results.ts'
 import { compare, compareWithTarget } from './release/slowdown.ts'
 import { type Step, steps } from './release/steps.ts'
@@ -28,8 +31,9 @@ import { prepareSystem } from './system-packages.ts'
 
 const root = join(import.meta.dir, '..')
 const runsPerBuild = 3
-/** Documents are left out, because no step depends on them. */
-const codePaths = ['.', ':!docs', ':!*.md']
+const resultsPath = 'scripts/release/results.json'
+/** Documents and results are left out, because no step depends on them. */
+const codePaths = ['.', ':!docs', ':!*.md', `:!${resultsPath}`]
 
 function fail(message: string): never {
   console.error(message)
@@ -106,10 +110,7 @@ if (problem !== undefined) fail(problem)
 await $`${process.execPath} build.ts`.cwd(root)
 
 mkdirSync(dir, { recursive: true })
-const resultsPath = join(dir, 'results.json')
-const results: Record<string, Result> = existsSync(resultsPath)
-  ? JSON.parse(readFileSync(resultsPath, 'utf8'))
-  : {}
+const results = { ...resultsOf(await Bun.file(join(root, resultsPath)).json(), version) }
 
 for (const step of dueSteps(steps, results, words)) {
   console.log(`${step.name}: ${step.command}`)
@@ -117,8 +118,9 @@ for (const step of dueSteps(steps, results, words)) {
   const startedMs = performance.now()
   const outcome = await runStep(step, join(dir, `${step.name.replace('/', '-')}-${runs}`))
   const minutes = Math.ceil((performance.now() - startedMs) / 60_000)
-  results[step.name] = { ...outcome, commit, runs, minutes }
-  writeFileSync(resultsPath, JSON.stringify(results, null, 2))
+  results[step.name] = { ...withRelativePaths(outcome, root), commit, runs, minutes }
+  const file: ResultsFile = { version, steps: results }
+  writeFileSync(join(root, resultsPath), `${JSON.stringify(file, null, 2)}\n`)
 }
 
 console.log()
@@ -128,5 +130,5 @@ for (const earlier of new Set(Object.values(results).map(result => result.commit
   console.log(`The code has changed since ${earlier}. Repeat the steps that this can affect.`)
 }
 const { hasPassed, text } = summaryOf(steps, results)
-console.log(`\n${text} The logs are in ${dir}.`)
+console.log(`\n${text} Commit ${resultsPath} to keep the results. The logs are in ${dir}.`)
 process.exit(hasPassed ? 0 : 1)

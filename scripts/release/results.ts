@@ -19,16 +19,38 @@ export interface Result {
 }
 export type Results = Readonly<Record<string, Result>>
 
+/** The contents of results.json. */
+export interface ResultsFile {
+  readonly version: string
+  readonly steps: Results
+}
+
+/** A new version begins without results. */
+export function resultsOf(file: ResultsFile, version: string): Results {
+  return file.version === version ? file.steps : {}
+}
+
+/** The log may be lost with its machine, and its last lines have the seed or the failed tests. */
+const failureLinesMax = 5
+
 export type Outcome = Pick<Result, 'hasPassed' | 'cannotRun' | 'lines'>
 
 export function outcomeOf(exitCode: number, output: string, logPath: string): Outcome {
   const lines = output.trim().split('\n')
   if (exitCode === cannotRunCode)
     return { hasPassed: false, cannotRun: true, lines: lines.slice(-1) }
-  if (exitCode !== 0) return { hasPassed: false, lines: [`exit code ${exitCode}; see ${logPath}`] }
+  if (exitCode !== 0) {
+    const ending = lines.filter(line => line !== '').slice(-failureLinesMax)
+    return { hasPassed: false, lines: [`exit code ${exitCode}; see ${logPath}`, ...ending] }
+  }
   // The fault runs end with a summary and its details for each size of cluster.
   const summaries = lines.filter(line => /^\d+ nodes(?!, seed)/.test(line))
   return { hasPassed: true, lines: summaries.length > 0 ? summaries : lines.slice(-1) }
+}
+
+/** Results are committed, so their paths become relative to the checkout. */
+export function withRelativePaths(outcome: Outcome, root: string): Outcome {
+  return { ...outcome, lines: outcome.lines.map(line => line.replaceAll(`${root}/`, '')) }
 }
 
 /** A step that cannot run here does not block the release, but one that was never tried does. */

@@ -1,5 +1,12 @@
 import { expect, test } from 'bun:test'
-import { dueSteps, outcomeOf, summaryOf, tableOf } from '../../scripts/release/results.ts'
+import {
+  dueSteps,
+  outcomeOf,
+  resultsOf,
+  summaryOf,
+  tableOf,
+  withRelativePaths,
+} from '../../scripts/release/results.ts'
 
 const steps = ['faults/redis', 'bench/redis', 'bench/hot'].map(name => ({ name, command: '' }))
 const results = {
@@ -45,10 +52,29 @@ test('a step that cannot run is shown with its reason, is tried again, and block
 
 test('a step that has failed or was never tried blocks the release', () => {
   const failed = { commit: 'ccc', runs: 1, minutes: 1, ...outcomeOf(1, 'lost a row', 'a.log') }
-  expect(failed.lines).toEqual(['exit code 1; see a.log'])
+  expect(failed.lines).toEqual(['exit code 1; see a.log', 'lost a row'])
   const passed = results['faults/redis']
   const two = { 'faults/redis': passed, 'bench/redis': passed }
   expect(summaryOf(steps, two).hasPassed).toBe(false)
   expect(summaryOf(steps, { ...two, 'bench/hot': failed }).hasPassed).toBe(false)
   expect(summaryOf(steps, { ...two, 'bench/hot': passed }).hasPassed).toBe(true)
+})
+
+test('results count only for their own version', () => {
+  const file = { version: '0.9.0', steps: results }
+  expect(resultsOf(file, '0.9.0')).toEqual(results)
+  expect(resultsOf(file, '0.10.0')).toEqual({})
+})
+
+test('a failure keeps the end of its log, without the path of the checkout', () => {
+  const log = 'one\ntwo\nthree\nfour\n\nat /srv/fnd/test/a.ts\nreplay it with: FND_SEED=7\n'
+  const outcome = outcomeOf(1, log, '/srv/fnd/dist/a.log')
+  expect(withRelativePaths(outcome, '/srv/fnd').lines).toEqual([
+    'exit code 1; see dist/a.log',
+    'two',
+    'three',
+    'four',
+    'at test/a.ts',
+    'replay it with: FND_SEED=7',
+  ])
 })
