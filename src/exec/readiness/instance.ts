@@ -214,7 +214,7 @@ class ServiceStart {
     const deadlineMs = performance.now() + graceMs
     this.#stopping.abort()
     if (this.#hasPostgres && graceMs > 0 && !sandboxed.child.hasExited) {
-      await shutDownPostgres(findPostmasters(sandboxed.pids()), graceMs)
+      await shutDownPostgres(sandboxed.pids(), graceMs)
     }
     await inner.stop(Math.max(0, Math.ceil(deadlineMs - performance.now())))
   }

@@ -35,10 +35,15 @@ export function isPostgresReady({ hostname: host, port }: TcpAddress): Promise<b
   })
 }
 
-/** A fast shutdown, which rolls back open transactions and writes a checkpoint. */
-export function shutDownPostgres(pids: readonly number[], timeoutMs: number): Promise<void> {
-  killAll(pids, 'SIGINT')
-  return pollUntil(systemClock, () => scanProcesses([...pids]).length === 0, {
+/**
+ * Gives PostgreSQL among a service's `pids` a fast shutdown, which rolls back open transactions and
+ * writes a checkpoint. Patroni does that itself, after it has handed its member's role over.
+ */
+export async function shutDownPostgres(pids: readonly number[], timeoutMs: number): Promise<void> {
+  if (pids.some(one => processName(one) === 'patroni')) return
+  const postmasters = findPostmasters(pids)
+  killAll(postmasters, 'SIGINT')
+  await pollUntil(systemClock, () => scanProcesses(postmasters).length === 0, {
     pollMs: 20,
     timeoutMs,
   })
