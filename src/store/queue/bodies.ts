@@ -18,6 +18,7 @@ import { CheckThreads } from '../disk/check-threads.ts'
 import type { FileRef } from './commands.ts'
 
 const namePattern = /^[0-9a-f]{64}$/
+const damageReason = 'it cannot be read, or does not match its hash'
 const draftsName = 'drafts'
 
 const recentMax = 1000
@@ -82,7 +83,7 @@ export class Bodies implements Disposable {
     // The file may have been replaced or removed meanwhile.
     if (inodeOf() !== inode) return
     if (isIntact) this.damaged.markRepaired(hash)
-    else this.damaged.add(hash, { reason: 'it does not match its hash', canRun: false })
+    else this.damaged.add(hash, { reason: damageReason, canRun: false })
   }
 
   [Symbol.dispose](): void {
