@@ -70,6 +70,25 @@ async function drain({ ledger, host: { name, machine } }: Scene): Promise<void> 
   await machine.run(`fnd nodes undrain ${name}`)
 }
 
+/** Drains the primary's node while Patroni is replacing the synchronous standby with the other. */
+async function drainWithoutSuccessor({ site, ledger, roles }: Scene): Promise<void> {
+  const { name, machine } = roles.leader.host
+  const standby = roles.sync_standby.host.machine
+  const query =
+    "SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE sync_state = 'sync'"
+  await standby.run("pkill -STOP -f '^postgres: .*walreceiver'")
+  await site.first.machine.run(`fnd enter notes/${roles.leader.name} -- psql -h /tmp -c "${query}"`)
+  await machine.run(`pid=${memberPid}
+    while [[ $(nsenter -n -t $pid curl -fsS 127.0.0.1:8008/cluster) == *sync_standby* ]]; do
+      ((SECONDS < 60))
+      sleep 0.1
+    done
+    fnd nodes drain ${name}`)
+  await standby.run("pkill -CONT -f '^postgres: .*walreceiver'")
+  await ledger.waitForWrites()
+  await machine.run(`fnd nodes undrain ${name}`)
+}
+
 /** The test's database is too small for a long snapshot, so Docker's pause prolongs a real one. */
 async function pauseMembers({ site }: Scene, members: readonly Member[], ms: number) {
   await site.first.machine.run(`fnd volumes snapshot notes/${members[0]?.name}`)
@@ -188,6 +207,7 @@ export const eventKinds = {
   },
   crash: { run: ({ host }) => host.machine.run('systemctl kill --kill-who=main -s KILL fnd') },
   drain: { run: drain },
+  'early-drain': { run: drainWithoutSuccessor },
   upgrade: { run: ({ host }) => host.machine.run('./fnd service install') },
   'minor-upgrade': { run: upgradePostgres },
   replace: { run: replaceMachine },
