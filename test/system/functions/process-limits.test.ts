@@ -5,8 +5,15 @@ import { binary, type Deployed, Fnd } from '../../e2e/fnd.ts'
 import { deployService, tryService } from '../../exec/service/setup.ts'
 import { until } from '../../until.ts'
 
-/** Starts programs until one fails or there are enough, and returns their number. */
+/**
+ * Starts programs until one fails or there are enough, and returns their number. The collections
+ * and the loop make Bun start its GC and JIT threads first, because it crashes if it needs one at
+ * the limit.
+ */
 const spawnMany = `((wanted, isLoud) => {
+  Bun.gc(true)
+  Bun.gc(false)
+  for (let i = 0; i < 1e7; i++) Math.sqrt(i)
   const children = []
   try {
     while (children.length < wanted)
