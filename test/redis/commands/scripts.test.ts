@@ -92,3 +92,9 @@ test('a result that contains itself ends in an error', () => {
   const reply = evaluate(new MemoryRedis(), 'local t = {} t[1] = t return t')
   expect(JSON.stringify(reply)).toContain('reached lua stack limit')
 })
+
+test('a count beyond 32 bits becomes the nearest 32-bit integer', () => {
+  const evaluate = (source: string) => new MemoryRedis().send({ command: ['eval', source, '0'] }, 2)
+  expect(evaluate("return (('aaa'):gsub('a', 'b', 2^31))")).toBe('bbb')
+  expect(evaluate('return select(2, pcall(unpack, {}, 1, 2^31))')).toContain('too many results')
+})
