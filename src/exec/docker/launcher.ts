@@ -1,7 +1,7 @@
 /** Starts or adopts containers, tracks them, and removes those that are left over. */
 
 import type { ContainerInfo } from 'dockerode'
-import { FndError } from '../../base/errors.ts'
+import { assert, FndError } from '../../base/errors.ts'
 import { Lanes } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import { stopTimeoutMsOf } from '../../model/settings/settings.ts'
@@ -224,6 +224,8 @@ export class ContainerLauncher {
     if (survivor === undefined) return undefined
     const { container, network } = survivor
     const weight = this.#weightOf(plan)
+    // `close` may run during the wait below, and takes the container's stop timeout from its spec.
+    this.#specs.set(container, spec)
     this.#containers.set(containerId, container)
     this.#adoptable.add(container)
     this.#firstIds.set(container, survivor.instanceId)
@@ -238,7 +240,6 @@ export class ContainerLauncher {
     }
     survivor.rename(readableNameOf({ ...plan, containerId: survivor.instanceId }))
     survivor.redirectOutput({ output: (_, ...rest) => output.output(instanceId, ...rest) })
-    this.#specs.set(container, spec)
     weight?.attach(container)
     return container
   }
@@ -440,7 +441,8 @@ export class ContainerLauncher {
 
   #failureGraceMsOf(container: Container): number {
     const spec = this.#specs.get(container)
-    return spec === undefined ? 0 : failureGraceMsOf(spec, spec.purpose)
+    assert(spec !== undefined, 'a tracked container has a spec')
+    return failureGraceMsOf(spec, spec.purpose)
   }
 }
 

@@ -32,6 +32,8 @@ export class FakeContainer {
   networkMode = 'bridge'
   result = { ExitCode: 0, OOMKilled: false }
   state: 'running' | 'signalled' | 'exited' | 'killed' = 'running'
+  /** Called while fnd waits for the response to a request. */
+  onRequest: ((action: string) => void) | undefined
 
   constructor(label: ServiceLabel) {
     this.#label = label
@@ -55,6 +57,7 @@ export class FakeContainer {
     }
     return {
       Id: this.id,
+      Name: `/${this.id}`,
       Created: new Date(0),
       Labels,
       Config: { Labels },
@@ -143,6 +146,7 @@ export class FakeDaemon implements AsyncDisposable {
     if (this.dropped.has(action)) return void socket.destroy()
     const container = this.#containers.get(id)
     if (container === undefined) return respond(socket, 404, { message: 'no such container' })
+    container.onRequest?.(action)
     if (container.failing.has(action)) return respond(socket, 500, { message: `${action} failed` })
     switch (action) {
       case 'attach':

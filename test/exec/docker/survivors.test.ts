@@ -1,6 +1,9 @@
 /** Adoption when a container is slow to stop, or a request to the daemon fails. */
 import { afterEach, beforeEach, expect, test } from 'bun:test'
+import type { ServicePlan } from '../../../src/exec/docker/container/container-spec.ts'
+import type { LaunchRequest } from '../../../src/exec/docker/launcher.ts'
 import type { Survivors } from '../../../src/exec/docker/survivors/survivors.ts'
+import { specOf } from '../../contract/driver.ts'
 import { until } from '../../until.ts'
 import { dbLabel, type FakeContainer, FakeDaemon } from './fake-daemon.ts'
 
@@ -106,4 +109,37 @@ test('a start that fails before the containers are listed leaves them running', 
   })
   await until(() => isClosed || db.state !== 'running', 'the launcher closes')
   expect(db.state).toBe('running')
+})
+
+/** The label that the container of a request gets. */
+async function labelOf(request: LaunchRequest) {
+  await using other = new FakeDaemon()
+  other.refusesCreation = true
+  await expect(other.launcher.launch(request)).rejects.toThrow('create failed')
+  return JSON.parse(Object(other.creations[0]?.Labels)['fnd.io/service'])
+}
+
+test('a shutdown during the adoption of a database lets it stop in order', async () => {
+  const spec = specOf('db:1', { isService: true, holdsState: true, lastingKey: 'v1' })
+  const service: ServicePlan = {
+    process: 'web',
+    command: {},
+    user: undefined,
+    stopSignal: 'SIGTERM',
+    openFilesMax: 1024,
+    needsInit: false,
+    input: undefined,
+  }
+  const request = { spec, service, instanceId: 'one', containerId: 'one', image: 'db:1', env: {} }
+  const db = daemon.add(await labelOf(request))
+  await survivors.find()
+  const closing = Promise.withResolvers<void>()
+  // The adoption inspects the container, in order to listen in its network.
+  db.onRequest = () => {
+    db.onRequest = undefined
+    closing.resolve(daemon.launcher.close())
+  }
+  const launch = daemon.launcher.launch({ ...request, spec: { ...spec, listenInside: () => {} } })
+  await expectWaitFor(db, closing.promise)
+  expect((await launch).id).toBe(db.id)
 })
