@@ -199,8 +199,8 @@ export class ManagedPool {
    */
   async stopAll(untilMs: number, lastGraceMs: number): Promise<void> {
     const stopped = Promise.all(
-      [...this.lifecycle.running.values()].map(({ id, spec }) =>
-        this.lifecycle.stopInOrder(id, 'draining', this.specs.get(spec.key)),
+      [...this.lifecycle.running.values()].map(running =>
+        this.lifecycle.stopForShutdown(running, this.specs.get(running.spec.key)),
       ),
     )
     await withTimeout(systemClock, stopped, Math.max(0, untilMs - this.#now()))

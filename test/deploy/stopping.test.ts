@@ -104,3 +104,33 @@ test('a forwarded event stream ends when either of its nodes stops', async () =>
   expect(await streams.find(({ isHome }) => isHome)?.node.stop()).toBe(0)
   expect(await other?.response.text()).toBe('first ')
 }, 180_000)
+
+/** From its second start on, it never listens. It reports its stop a second after the signal. */
+const database = `
+import { existsSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+if (existsSync('data/used')) {
+  process.on('SIGTERM', () => {
+    setTimeout(() => fetch('${gate.url}stopped').then(() => process.exit()), 1000)
+  })
+  await fetch('${gate.url}recovering')
+}
+createServer(({ url }, response) => {
+  if (url === '/use') writeFileSync('data/used', '')
+  response.end()
+}).listen(process.env.PORT)`
+
+test('a database that is still starting gets its stop timeout', async () => {
+  await using fnd = await Fnd.start(patient)
+  using work = new Workspace(fnd, { 'main.mjs': database, Procfile: 'web: node main.mjs' })
+  const settings = '--memory 128 --volume data --min-instances 1 --stop-timeout 300'
+  await work.ok(`deploy . --app shop --name db ${settings}`)
+  await work.get('/t/shop/db/use')
+  await fnd.stop()
+  await fnd.start()
+  await reached('/recovering')
+  const stopped = fnd.stop()
+  const release = await reached('/stopped')
+  release()
+  expect(await stopped).toBe(0)
+}, 180_000)

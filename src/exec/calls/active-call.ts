@@ -87,6 +87,10 @@ export interface RunningInstance {
   readonly name: string
   readonly spec: FnSpec
   readonly starting: AbortController
+  /** Resolved when the instance has exited, or its start has failed. */
+  readonly gone: PromiseWithResolvers<void>
+  /** Set when the steps of the start that may wait for minutes are over. */
+  isPrepared?: boolean
   /** Set when the instance is ready. */
   instance: Instance | null
   /** Set when the instance takes calls, which may be before it is ready. */

@@ -98,6 +98,7 @@ export class InstanceLifecycle {
       instance: null,
       client: null,
       starting: new AbortController(),
+      gone: Promise.withResolvers(),
       startedMs: this.#now(),
       readyMs: 0,
       isUnfit: false,
@@ -113,7 +114,7 @@ export class InstanceLifecycle {
     const nowMs = this.#now()
     const isAborted = running.starting.signal.aborted
     if (started instanceof FndError) {
-      this.running.delete(id)
+      this.#forget(running)
       running.client?.close()
       memory?.[Symbol.dispose]()
       if (this.#tryFinish(running)) return
@@ -173,6 +174,7 @@ export class InstanceLifecycle {
         // Not called after a failure, so that the pool starts no other instance before it learns of
         // the failure.
         onPrepared() {
+          running.isPrepared = true
           clearTimeout(timer)
           if (isLong) fetching(false)
         },
@@ -292,12 +294,17 @@ export class InstanceLifecycle {
       reportFault(cause, unitOf('instance stop', spec))
     }
     contain(unitOf('instance stop', spec), () => running.client?.close())
-    this.running.delete(id)
-    this.#pauses.forget(id)
+    this.#forget(running)
     memory?.[Symbol.dispose]()
     if (this.#tryFinish(running)) return
     this.#emit(running, { kind: 'gone', ...end, output: instance.output?.() })
     this.#owner.changePool(() => this.#pool.gone(id, this.#now()), spec)
+  }
+
+  #forget({ id, gone }: RunningInstance): void {
+    this.running.delete(id)
+    this.#pauses.forget(id)
+    gone.resolve()
   }
 
   /** Returns whether an instance that has exited is finished, and so has not failed or crashed. */
@@ -310,6 +317,17 @@ export class InstanceLifecycle {
     if (result === 'restarts') return false
     this.#emit(running, { kind: 'finished', isLast: result === 'last' })
     return true
+  }
+
+  /**
+   * Like `stopInOrder`, but also waits for a database whose start it cancels, because the node
+   * kills whatever still runs when it closes. It does not wait for a download.
+   */
+  async stopForShutdown(running: RunningInstance, spec?: FnSpec): Promise<void> {
+    await this.stopInOrder(running.id, 'draining', spec)
+    const mayHaveProcess = running.starting.signal.aborted && running.isPrepared
+    if (mayHaveProcess && policyOf(running.spec, 'instance').alwaysStopsGracefully)
+      await running.gone.promise
   }
 
   /** Like `stop`, but a server waits for its clients, and a container may survive an upgrade. */

@@ -148,6 +148,9 @@ export class Starter {
     const progress = this.#track(request, starting)
     let spec: StartSpec = { ...request.spec, purpose, process, progress, onUnanswered, checkOwner }
     for (const step of steps) if (step.isWait) spec = await step.run(spec, start)
+    // A shutdown does not wait for a start that it has cancelled during these steps.
+    if (purpose === 'instance' && request.signal.aborted)
+      throw new FndError('init-failed', { detail: 'the start was cancelled' })
     request.onPrepared?.()
     progress?.waitFor({ what: 'its process to be created' })
     for (const step of steps) if (!step.isWait) spec = await step.run(spec, start)
