@@ -98,7 +98,7 @@ export class VolumeGate {
 
   /**
    * Returns a function that starts writers under the gate's lock. Once the gate has been closed to
-   * the user, that function rejects with `volume-busy`, and kills a writer that was just starting.
+   * the user, that function rejects with `volume-busy`, and kills a writer that it has just made.
    * The caller checks that the gate admits its version.
    */
   pass(user: string, graceMs: number, volume?: VolumeSpec): VolumeMount['start'] {
@@ -108,8 +108,10 @@ export class VolumeGate {
       this.#lock.run(async () => {
         if (closings !== admission.closings) throw new FndError('volume-busy')
         const writer = await start()
+        // An adopted container has been running all along, and `close` stops it in order.
+        const isNew = !admission.writers.has(writer)
         this.add(user, writer, graceMs, volume)
-        if (closings !== admission.closings) await stop(admission, writer, 0)
+        if (isNew && closings !== admission.closings) await stop(admission, writer, 0)
         return writer
       })
   }
