@@ -80,7 +80,7 @@ export function compareProcesses(outcome: Outcome, before: readonly Seen[], now:
   const wrong = now.flatMap((seen): Difference[] => {
     const fault = faultOf(outcome, seen, before, now)
     const text = `${seen.service} with ${JSON.stringify(seen.values)} on node ${seen.node} ${fault}`
-    return fault === undefined ? compareFiles(model, seen) : [{ subject: 'processes', text }]
+    return fault === undefined ? compareFiles(outcome, seen) : [{ subject: 'processes', text }]
   })
   const restarted = before
     .filter(one => outcome.kept?.includes(one.service) && !now.some(({ pid }) => pid === one.pid))
@@ -112,7 +112,8 @@ function faultOf(outcome: Outcome, seen: Seen, before: readonly Seen[], now: rea
   return isOld && replaced?.includes(service) ? 'was not restarted' : undefined
 }
 
-function compareFiles({ app, data, workload, leftOver }: Model, seen: Seen): Difference[] {
+function compareFiles({ model, refreshed }: Outcome, seen: Seen): Difference[] {
+  const { app, data, workload, leftOver } = model
   const { service, names } = seen
   const numbersOf = (prefix: string) =>
     names
@@ -123,7 +124,7 @@ function compareFiles({ app, data, workload, leftOver }: Model, seen: Seen): Dif
   if (workload !== 'compose') return []
   // A service that has started with the files of a failed deploy keeps running.
   const mayBeStale = service === leftOver || (service !== 'web' && hasFailedRollout(app))
-  const atStart = mayBeStale ? app.files : seen.filesAtStart
+  const atStart = mayBeStale && !refreshed?.includes(service) ? app.files : seen.filesAtStart
   return [
     ...expectEqual('data', `the uploads that ${service} sees`, numbersOf('upload-'), data.uploads),
     ...expectEqual('files', `the version of the folder in ${service}`, seen.files, app.files),

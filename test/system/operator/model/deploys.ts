@@ -38,8 +38,20 @@ export function deploy(model: Model, action: Deploy): Outcome[] {
       codes: [action.interrupt !== undefined ? 'any' : isDone ? 0 : 1],
       jobs: hasJob ? [action.source.web] : [],
       kept: !isUndone && hasSameDatabase(before, model.app) ? ['db'] : [],
+      refreshed: action.interrupt?.at === 'job' ? refreshedAfterJob(model, action) : [],
     },
   ]
+}
+
+/**
+ * The services that the deploy was about to give other files. When the former files are back, it
+ * restarts those that have started with different ones, also after its command has been killed.
+ */
+function refreshedAfterJob({ app, leftOver }: Model, { source }: Deploy): string[] {
+  return Object.entries(app.services)
+    .filter(([name]) => !['db', 'web', leftOver].includes(name))
+    .filter(([, service]) => versionOf(service).files !== source.files)
+    .map(([name]) => name)
 }
 
 /** The services that may have loaded other files than the folder has after this deploy's job. */

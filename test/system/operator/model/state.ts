@@ -102,6 +102,8 @@ export interface Outcome {
   /** These services have new processes afterwards, and those the same ones. */
   replaced?: string[]
   kept?: string[]
+  /** These services must have started with the files that the folder has now. */
+  refreshed?: string[]
   home?: { service: string; node: number }
 }
 
