@@ -257,6 +257,9 @@ function rollBackWeb(model: Model): Outcome[] {
   if (web.canary === undefined && versionOf(web).isRestored) return []
   const target = web.canary === undefined ? versionOf(web).previous : web.current
   if (target === undefined) return [{ model, codes: [1], kept: Object.keys(app.services) }]
+  // Beyond the newest versions, fnd keeps only the target of the first rollback after a deploy.
+  const isFirstRollback = web.current === web.versions.length - 1 || web.canary !== undefined
+  if (!isFirstRollback && web.versions.length - target >= keptCount) return []
   const failed = web.canary === undefined ? findFailedChangeOfWeb(model) : undefined
   if (failed !== undefined) {
     failed.hasFailed = true
