@@ -1,4 +1,4 @@
-/** Deploys and rollbacks, as in docs/topics/deploys.md. Each function changes the given model. */
+/** Deploys and rollbacks, as in docs/topics/deploys.md. A function may change the given model. */
 import type { Deploy } from '../actions.ts'
 import {
   type App,
@@ -19,10 +19,20 @@ import {
 
 const keptCount = 10
 
+/** The release of the command line, which is that of the node that a command goes to. */
+type Client = 'former' | 'current'
+
 export function deploy(model: Model, action: Deploy): Outcome[] {
   if (!isSpecified(model, action)) return []
+  const clients: Client[] = []
+  if (model.oldNodes > 0) clients.push('former')
+  if (model.oldNodes < model.nodes) clients.push('current')
+  return clients.flatMap(client => deployWith(client, structuredClone(model), action))
+}
+
+function deployWith(client: Client, model: Model, action: Deploy): Outcome[] {
   const before = structuredClone(model.app)
-  const { isDone, hasJob } = runStages(model, action)
+  const { isDone, hasJob } = runStages(client, model, action)
   const isUndone = !isDone && action.flag === '--rollback-on-failure'
   if (isUndone) {
     revert(model.app, { before, after: structuredClone(model.app) })
@@ -77,7 +87,7 @@ function isSpecified({ app, workload }: Model, action: Deploy): boolean {
 }
 
 /** A changed database goes first, then the job, and then the rest with what `--prune` removes. */
-function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
+function runStages(client: Client, model: Model, { source, flaw, flag, interrupt }: Deploy) {
   const { app } = model
   const isCompose = model.workload === 'compose'
   if (flaw === 'build' || flaw === 'secret') return { isDone: false, hasJob: false }
@@ -87,7 +97,8 @@ function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   const { web } = app.services
   const isNewCode = web === undefined || web.versions.every(one => one.release !== source.web)
   const hasJob = isCompose || (isNewCode && source.failsAt !== 'trial')
-  if (isCompose) app.job = `release ${source.web} with files ${source.files}`
+  // The current client adds an annotation about file modes, so its first deploy is a change.
+  if (isCompose) app.job = `release ${source.web} with files ${source.files}, by ${client} client`
   const endsEarly = flaw === 'job' || interrupt?.at === 'job' || source.failsAt === 'trial'
   if (endsEarly) return { isDone: false, hasJob }
 
