@@ -310,7 +310,8 @@ describe('files', () => {
 
   test('no line is longer than 100 columns', () => {
     // A string that begins early and fills its line cannot be broken by the formatter.
-    const isString = (line: string) => /^.{0,30}(?:'[^']*'|"[^"]*"|`[^`]*`)[,)]*$/.test(line)
+    const isString = (line: string) =>
+      /^.{0,30}(?:'[^']*'|"(?:[^"\\]|\\.)*"|`[^`]*`)[,)]*$/.test(line)
     const isLong = (line: string) => [...line].length > 100 && !isString(line)
     const violations = programs.flatMap(path =>
       textOf(path)
