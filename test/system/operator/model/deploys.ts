@@ -54,14 +54,13 @@ function deployWith(client: Client, model: Model, action: Deploy): Outcome[] {
 }
 
 /**
- * The services that the deploy was about to give other files. When the former files are back, it
- * restarts those that have started with different ones, also after its command has been killed.
+ * The service that the deploy was about to give other files. When the former files are back, the
+ * deploy restarts it if it has started with different ones, also after the command has been killed.
+ * A service that the Compose file no longer names is left as it is.
  */
-function refreshedAfterJob({ app, leftOver }: Model, { source }: Deploy): string[] {
-  return Object.entries(app.services)
-    .filter(([name]) => !['db', 'web', leftOver].includes(name))
-    .filter(([, service]) => versionOf(service).files !== source.files)
-    .map(([name]) => name)
+function refreshedAfterJob({ app }: Model, { source }: Deploy): string[] {
+  const service = app.services[source.helper]
+  return service !== undefined && versionOf(service).files !== source.files ? [source.helper] : []
 }
 
 /** The services that may have loaded other files than the folder has after this deploy's job. */
