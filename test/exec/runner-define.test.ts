@@ -1,11 +1,9 @@
 /** Tests a change of a function that is reverted while the previous version still runs calls. */
 
 import { afterAll, expect, test } from 'bun:test'
-import { IdSource } from '../../src/base/ids.ts'
-import { systemClock } from '../../src/base/time/clock.ts'
-import { Runner } from '../../src/exec/runner.ts'
 import { specOf } from '../contract/driver.ts'
 import { until } from '../until.ts'
+import { runnerOf } from './plain-runner.ts'
 import { TestDataDir } from './process/process-driver.ts'
 import { starterOf } from './start/plain-starter.ts'
 
@@ -21,29 +19,8 @@ test('a reverted version is used again, and keeps its instance', async () => {
     env: { FND_SPARE_WORKERS: '0' },
   })
   let starts = 0
-  const runner = new Runner({
-    clock: systemClock,
-    ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-    starter: starterOf(processes),
-    pool: {
-      memoryMbMax: 4096,
-      startsMax: 4,
-      cpus: 2,
-      waitingPerFnMax: 100,
-      waitingMax: 100,
-      waitMs: 60_000,
-    },
-    headBytesMax: 65_536,
-    bodyBytesMax: 0,
-    isSaturated: () => false,
-    calls: { queued() {}, placed() {}, refused() {}, released() {} },
-    instances: {
-      begin() {},
-      end() {},
-      event({ kind }) {
-        if (kind === 'starting') starts += 1
-      },
-    },
+  const runner = runnerOf(starterOf(processes), ({ kind }) => {
+    if (kind === 'starting') starts += 1
   })
   const spec = specOf(image)
   runner.pool.define(spec)

@@ -3,13 +3,11 @@
 import { afterAll, describe, expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { FndError } from '../../src/base/errors.ts'
-import { IdSource } from '../../src/base/ids.ts'
-import { systemClock } from '../../src/base/time/clock.ts'
 import type { Driver, FnSpec, Instance, StartSpec } from '../../src/exec/driver.ts'
-import { Runner } from '../../src/exec/runner.ts'
 import type { FnResponse } from '../../src/http/client/exchange.ts'
 import { specOf } from '../contract/driver.ts'
 import { until } from '../until.ts'
+import { runnerOf } from './plain-runner.ts'
 import { TestDataDir } from './process/process-driver.ts'
 import { starterOf } from './start/plain-starter.ts'
 
@@ -69,30 +67,9 @@ async function open(changes: Partial<FnSpec> = {}) {
   const processes = await testDir.open({ output, env: { FND_SPARE_WORKERS: '0' } })
   const events: string[] = []
   const pids: number[] = []
-  const runner = new Runner({
-    clock: systemClock,
-    ids: new IdSource(systemClock, { machine: 1n, counter: 0 }),
-    starter: starterOf(new FreezingDriver(processes, freezer)),
-    pool: {
-      memoryMbMax: 4096,
-      startsMax: 4,
-      cpus: 2,
-      waitingPerFnMax: 100,
-      waitingMax: 100,
-      waitMs: 60_000,
-    },
-    headBytesMax: 65_536,
-    bodyBytesMax: 0,
-    isSaturated: () => false,
-    calls: { queued() {}, placed() {}, refused() {}, released() {} },
-    instances: {
-      begin() {},
-      end() {},
-      event(event) {
-        events.push(event.kind)
-        if (event.kind === 'ready') pids.push(event.pid)
-      },
-    },
+  const runner = runnerOf(starterOf(new FreezingDriver(processes, freezer)), event => {
+    events.push(event.kind)
+    if (event.kind === 'ready') pids.push(event.pid)
   })
   const spec = specOf(image, { pauseAfterMs: 100, ...changes })
   runner.pool.define(spec)
