@@ -1,7 +1,9 @@
 /** Function versions: rollbacks, canaries, retention and backups. */
+
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { versionsKept } from '../../src/store/state/kinds/versions.ts'
 import { clusterTimeoutMs, LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
@@ -41,7 +43,14 @@ test('a rollback restores code and config, and skips versions rolled back earlie
   expect(await work.get(url)).toBe('good 1')
   await work.ok('rollback back v2')
   expect(await work.get(url)).toBe('bad 3')
-  expect(await work.fails('rollback back v9')).toMatch(/^5 .*no version v9.*v3, v2, v1/s)
+  expect(await work.fails('rollback back v9')).toMatch(/^5 .*no version v9\n.*v3, v2, v1/s)
+})
+
+test('a rollback to a dropped version says why it is missing', async () => {
+  using work = new Workspace(fnd)
+  for (let version = 1; version <= versionsKept + 1; version++)
+    await deploy(work, 'many', `word${version}`)
+  expect(await work.fails('rollback many v1')).toMatch(/^5 .*no version v1, because it is too old/s)
 })
 
 test('a version is tested at its own URL, gets a canary share, then all calls', async () => {

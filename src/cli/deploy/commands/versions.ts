@@ -171,7 +171,9 @@ async function setShares(
   const kept = history.versions.map(one => `v${one.version}`)
   const unknown = Object.keys(shares).find(version => !kept.includes(`v${version}`))
   if (unknown !== undefined) {
-    throw new CliError('not-found', `${history.path} has no version v${unknown}`, {
+    const wasDropped = history.versions.some(one => one.version > Number(unknown))
+    const reason = wasDropped ? ', because it is too old to be kept' : ''
+    throw new CliError('not-found', `${history.path} has no version v${unknown}${reason}`, {
       hint: `there are: ${kept.join(', ')}`,
     })
   }
