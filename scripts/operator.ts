@@ -10,6 +10,7 @@ import {
 } from '../test/system/operator/explore.ts'
 import type { Setup, Step } from '../test/system/operator/steps.ts'
 import { binaryOf, releaseOf } from '../test/system/upgrade/releases.ts'
+import { stopDescendants } from './testing/descendants.ts'
 
 const usage = `npm run operator -- [options]
   --steps 200        how many steps to take, divided among the sites
@@ -41,6 +42,12 @@ function setupOf(name: string): Setup {
   const [workload, nodes] = name.split(':')
   return { workload, nodes: Number(nodes) } as Setup
 }
+
+// The nodes would outlive a stopped run, and slow down whatever runs next.
+process.on('SIGTERM', () => {
+  stopDescendants()
+  process.exit(143)
+})
 
 const sites = values.sites.split(',')
 const formerProgram = await binaryOf(releaseOf('d661c39'))
