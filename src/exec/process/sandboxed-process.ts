@@ -399,9 +399,14 @@ export class SandboxedProcess implements MeasuredProcess {
   /** The init is gone only when all other processes of its namespace are. */
   async #killInit(pid: number): Promise<void> {
     const { reaper } = this.#host
-    const exited = reaper.wait(pid)
     process.kill(pid, 'SIGKILL')
-    await exited
+    try {
+      await reaper.wait(pid)
+    } catch (cause) {
+      // Nothing else reaps the init, and its user id must not be reused while its processes run.
+      await reaper.wait(pid)
+      throw cause
+    }
   }
 
   #release(): Promise<void> {

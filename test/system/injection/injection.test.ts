@@ -101,6 +101,16 @@ test('a service whose process cannot be tracked is stopped', async () => {
   await expectNothingLeft()
 })
 
+test('a throw in the wait for an init leaves no process', async () => {
+  await until(async () => {
+    await (await fetch(target.victim.url)).text()
+    return (await target.resources()).pool.instances === 2
+  }, 'the victim has an instance on this node')
+  await target.inject({ method: 'exec/process/child.ts:Reaper.wait', nth: 1 })
+  await expectNothingLeft()
+  expect((await target.inject()).stack).toContain('killInit')
+})
+
 /** A queued call runs after a throw at any step of its admission. */
 async function throwInAdmission(): Promise<void> {
   const { node, victim } = target
