@@ -292,7 +292,7 @@ async function blockDirectPath(): Promise<AsyncDisposable> {
 async function untilHeld(): Promise<void> {
   const inClient = inNetworkOf((await find('client')).holderPid)
   const countHeld = async () =>
-    (await Bun.$`${inClient} nft list set inet fnd-direct held`.text()).match(/\b(127|247)\./g)
+    (await Bun.$`${inClient} nft list set inet fnd-direct held`.text()).match(/\d+(\.\d+){3}/g)
       ?.length ?? 0
   // `db` and `any` each have a name and a host name, and `db` also has an address.
   await until(async () => (await countHeld()) === 5, 'the trials have expired', waitMs)
