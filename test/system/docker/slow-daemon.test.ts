@@ -67,12 +67,27 @@ async function nodeWithDatabase() {
   return Object.assign(stack.move(), { fnd, work, tap, history, waitForDown })
 }
 
+const databaseId = async () =>
+  (await $`docker -H ${daemon.host} ps -q --filter volume=/data`.text()).trim()
+const writeRow = (id: string) =>
+  $`docker -H ${daemon.host} exec ${id} sh -c 'echo x >> /data/rows'`.quiet()
+
+/** Starts a snapshot, and returns when the daemon has stalled at that request of it. */
+async function stallSnapshot(node: Awaited<ReturnType<typeof nodeWithDatabase>>, verb: string) {
+  // Only a snapshot with changes pauses the container. This one puts off the periodic snapshot,
+  // which could otherwise save the new row first.
+  await node.work.ok('volumes snapshot shop/db')
+  await writeRow(await databaseId())
+  const frozen = node.tap.freezeAt(verb)
+  const snapshot = node.work.run('volumes snapshot shop/db')
+  expect(await Promise.race([frozen.then(() => 'stalled'), snapshot])).toBe('stalled')
+  return { snapshot }
+}
+
 test.each(['pause', 'unpause'])('a stall at the %s of a snapshot kills nothing', async verb => {
   await using node = await nodeWithDatabase()
-  const { work, tap, waitForDown } = node
-  const frozen = tap.freezeAt(verb)
-  const snapshot = work.run('volumes snapshot shop/db')
-  await frozen
+  const { work, waitForDown } = node
+  const { snapshot } = await stallSnapshot(node, verb)
   await waitForDown()
   await snapshot
   daemon.thaw()
@@ -83,9 +98,7 @@ test.each(['pause', 'unpause'])('a stall at the %s of a snapshot kills nothing',
 
 test('a database runs on while the daemon stalls at its resume', async () => {
   await using node = await nodeWithDatabase()
-  const frozen = node.tap.freezeAt('unpause')
-  const snapshot = node.work.run('volumes snapshot shop/db')
-  await frozen
+  const { snapshot } = await stallSnapshot(node, 'unpause')
   expect(await node.work.get('/t/shop/db/history')).toBe('started\n')
   daemon.thaw()
   await snapshot
@@ -94,8 +107,8 @@ test('a database runs on while the daemon stalls at its resume', async () => {
 test('snapshots that meet a docker exec leave the database running', async () => {
   await using node = await nodeWithDatabase()
   const { work } = node
-  const id = (await $`docker -H ${daemon.host} ps -q --filter volume=/data`.text()).trim()
-  const write = () => $`docker -H ${daemon.host} exec ${id} sh -c 'echo x >> /data/rows'`.quiet()
+  const id = await databaseId()
+  const write = () => writeRow(id)
   let isOver = false
   const writers = [1, 2].map(async () => {
     while (!isOver) await write().nothrow()
@@ -133,11 +146,9 @@ test('a node that shuts down while the daemon is down still stops it in order', 
 
 test('a node that shuts down leaves it to the next run if it is frozen', async () => {
   await using node = await nodeWithDatabase()
-  const { fnd, work, tap, waitForDown } = node
+  const { fnd, work, waitForDown } = node
   await work.ok('fns update shop/db --stop-timeout 3')
-  const frozen = tap.freezeAt('unpause')
-  const snapshot = work.run('volumes snapshot shop/db')
-  await frozen
+  const { snapshot } = await stallSnapshot(node, 'unpause')
   await waitForDown()
   await snapshot
   await fnd.stop()
