@@ -5,7 +5,11 @@
  * built, its folder of cases belongs here from the commit with which it passes.
  */
 export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
-  'both promises': ['test/system/upgrade/promises.test.ts', 'shared/released'],
+  'both promises': [
+    'test/system/upgrade/promises-odd.test.ts',
+    'test/system/upgrade/promises-even.test.ts',
+    'shared/released',
+  ],
   'an upgrade from the last release': [
     'test/system/upgrade/last-release.test.ts',
     'test/system/upgrade/containers.test.ts',

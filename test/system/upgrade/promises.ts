@@ -10,9 +10,7 @@ import { binary, Fnd } from '../../e2e/fnd.ts'
 import { enqueue, stateOf, waitForResult } from '../../e2e/queued.ts'
 import { ledgerFiles } from '../../volumes/ledger.ts'
 import { commandsOf, routesOf } from './interface.ts'
-import { allReleases, binaryOf, type Release } from './releases.ts'
-
-setDefaultTimeout(600_000)
+import { binaryOf, type Release } from './releases.ts'
 
 const env = { FND_SPARE_WORKERS: '0' }
 const files = {
@@ -118,61 +116,65 @@ async function checkOfObjects(server: Fnd): Promise<Check> {
   return async later => expect(await read(later)).toMatchObject(stored)
 }
 
-let current: ReadonlySet<string>
+async function checkInterface(release: Release, current: ReadonlySet<string>): Promise<void> {
+  const old = await binaryOf(release)
+  await using server = new Fnd(env)
+  await server.start(old)
+  const promised = [...(await commandsOf(old)), ...(await routesOf(server.url))]
+  expect(promised).toContain('fnd deploy --memory')
+  expect(promised).toContain('GET /v2/apps 200.items[].name')
+  expect(promised.filter(line => !current.has(line))).toEqual([])
+}
 
-beforeAll(async () => {
-  await using server = await Fnd.start(env)
-  current = new Set([...(await commandsOf(binary)), ...(await routesOf(server.url))])
-})
+async function checkData(release: Release): Promise<void> {
+  const old = await binaryOf(release)
+  await using server = new Fnd(env)
+  await server.start(old)
+  const checks = await fill(server, release)
+  const backup = join(server.dir, 'fnd.backup')
+  await runOk(old, server, `backup ${backup}`)
+  const script = [
+    'fns show shop/greet',
+    'fns show shop/none',
+    'apps list --none',
+    'call shop/greet',
+  ]
+  const codesOf = async (program: string) => {
+    const results = await Promise.all(script.map(line => run(program, server, line)))
+    return results.map(({ code }) => code)
+  }
+  const codes = await codesOf(old)
+  expect(codes).toEqual([0, 5, 2, 0])
 
-describe.each([...allReleases])('$commit', release => {
-  test('its commands, options, routes and fields still exist', async () => {
-    const old = await binaryOf(release)
-    await using server = new Fnd(env)
-    await server.start(old)
-    const promised = [...(await commandsOf(old)), ...(await routesOf(server.url))]
-    expect(promised).toContain('fnd deploy --memory')
-    expect(promised).toContain('GET /v2/apps 200.items[].name')
-    expect(promised.filter(line => !current.has(line))).toEqual([])
+  await server.stop('SIGKILL')
+  await server.start()
+  for (const check of checks) await check(server)
+  expect(await codesOf(binary)).toEqual(codes)
+  expect(await codesOf(old)).toEqual(codes)
+  await server.stop()
+
+  await using restored = new Fnd(env)
+  const restore = await restored.runBeside([binary, 'restore', backup, '--data', restored.dataDir])
+  expect(restore.code, restore.stderr).toBe(0)
+  await restored.start()
+  for (const check of checks) await check(restored)
+}
+
+/** Two files share the releases, because building all of them takes too long for one job. */
+export function testPromisesOf(releases: readonly Release[]): void {
+  setDefaultTimeout(600_000)
+  let current: ReadonlySet<string>
+
+  beforeAll(async () => {
+    await using server = await Fnd.start(env)
+    current = new Set([...(await commandsOf(binary)), ...(await routesOf(server.url))])
   })
 
-  test('its data directory and its backup open whole, and its scripts still work', async () => {
-    const old = await binaryOf(release)
-    await using server = new Fnd(env)
-    await server.start(old)
-    const checks = await fill(server, release)
-    const backup = join(server.dir, 'fnd.backup')
-    await runOk(old, server, `backup ${backup}`)
-    const script = [
-      'fns show shop/greet',
-      'fns show shop/none',
-      'apps list --none',
-      'call shop/greet',
-    ]
-    const codesOf = async (program: string) => {
-      const results = await Promise.all(script.map(line => run(program, server, line)))
-      return results.map(({ code }) => code)
-    }
-    const codes = await codesOf(old)
-    expect(codes).toEqual([0, 5, 2, 0])
+  describe.each([...releases])('$commit', release => {
+    test('its commands, options, routes and fields still exist', () =>
+      checkInterface(release, current))
 
-    await server.stop('SIGKILL')
-    await server.start()
-    for (const check of checks) await check(server)
-    expect(await codesOf(binary)).toEqual(codes)
-    expect(await codesOf(old)).toEqual(codes)
-    await server.stop()
-
-    await using restored = new Fnd(env)
-    const restore = await restored.runBeside([
-      binary,
-      'restore',
-      backup,
-      '--data',
-      restored.dataDir,
-    ])
-    expect(restore.code, restore.stderr).toBe(0)
-    await restored.start()
-    for (const check of checks) await check(restored)
+    test('its data directory and its backup open whole, and its scripts still work', () =>
+      checkData(release))
   })
-})
+}
