@@ -5,11 +5,7 @@
  * built, its folder of cases belongs here from the commit with which it passes.
  */
 export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
-  'both promises': [
-    'test/system/upgrade/promises-odd.test.ts',
-    'test/system/upgrade/promises-even.test.ts',
-    'shared/released',
-  ],
+  'both promises': ['test/system/upgrade/promises-last.test.ts', 'shared/released'],
   'an upgrade from the last release': [
     'test/system/upgrade/last-release.test.ts',
     'test/system/upgrade/containers.test.ts',
@@ -24,7 +20,6 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
     'test/system/cluster/volume-failover.test.ts',
   ],
   'random commands': ['test/system/operator/short-run.test.ts'],
-  'the newest cases': ['shared/faults/network'],
   backups: ['test/system/offsite/offsite.test.ts'],
   'the console': ['test/system/console/console.test.ts'],
   'a recipe': ['test/system/recipes/postgresql.test.ts'],
@@ -34,7 +29,7 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
  * The rest is split into this many parts, and the commit chooses one of them. The tests of the
  * changed folders may take as long as one more part.
  */
-export const partCount = 16
+export const partCount = 20
 
 /** For each folder of `src`, the slow tests whose name contains one of these words. */
 export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
@@ -83,6 +78,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'groups/mongodb',
     'upgrade/names',
     'faults/apart',
+    'faults/network',
   ],
   node: ['cluster/starting', 'cluster/drill', 'faults/production'],
   offsite: ['system/offsite/', 'upgrade/offsite', 'faults/offsite'],
@@ -103,7 +99,14 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'shared/apps',
   ],
   status: ['cluster/status', 'upgrade/status-versions'],
-  store: ['system/store/', 'long/sim', 'long/store-crash', 'cluster/full-disk', 'cluster/recover'],
+  store: [
+    'system/store/',
+    'long/sim',
+    'long/store-crash',
+    'cluster/full-disk',
+    'cluster/recover',
+    'upgrade/promises',
+  ],
   systemd: ['system/service/'],
   tls: ['system/tls/', 'recipes/domain'],
   tracing: [],
@@ -111,7 +114,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   'volumes/sync': ['wanted-files', 'compose/mounts', 'compose/layout', 'faults/sequences'],
   volumes: ['volume', 'system/btrfs/', 'system/groups/', 'manual/rescue', 'long/sim'],
   webhook: ['cluster/webhook', 'recipes/alerts'],
-  wire: ['upgrade/new-client', 'system/client.'],
+  wire: ['upgrade/new-client', 'upgrade/promises', 'system/client.'],
 }
 
 /** Seconds on two idle cores. Going over a budget prints a warning, and never fails a run. */

@@ -160,7 +160,7 @@ async function checkData(release: Release): Promise<void> {
   for (const check of checks) await check(restored)
 }
 
-/** Two files share the releases, because building all of them takes too long for one job. */
+/** Several files share the releases, because building all of them takes too long for one job. */
 export function testPromisesOf(releases: readonly Release[]): void {
   setDefaultTimeout(600_000)
   let current: ReadonlySet<string>
