@@ -12,7 +12,7 @@ import { ruleOf } from './kinds.ts'
  * commands exist and what they mean, so it must be raised in every release that has a new kind, a
  * changed meaning, a new setting, or a new entry in `features.ts` or `bundles/features.ts`.
  */
-export const ownCommandVersion = 12
+export const ownCommandVersion = 13
 
 /** The newest version that this fnd understands. A test build may simulate a later fnd. */
 export const commandVersion = commandVersionGiven ?? ownCommandVersion
