@@ -11,10 +11,10 @@ import { SyscallError } from '../linux/errors.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import type { FirewallGaps } from '../model/network/firewall-gaps.ts'
 import { defaultTtl } from './host-routes.ts'
+import { type HostSet, hostTable } from './host-rules.ts'
 import { LoopbackGuard } from './loopback-guard.ts'
 import { type OpenedTable, openTable, refusalOf } from './open-table.ts'
 import { whyNoGate } from './port-gate.ts'
-import { type HostSet, hostTable } from './rulesets.ts'
 
 export interface FirewallDeps {
   readonly config: Config

@@ -6,12 +6,13 @@ import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import { ContainerNames, type ContainerRole } from './container-names.ts'
+import { type ContainerSet, containerTable } from './container-rules.ts'
 import { sourceAddressFor } from './host-routes.ts'
+import { type HostSet, labelOf } from './host-rules.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
 import { type NamedPort, NamedPorts, type NamedPortsDeps, type ServiceName } from './named-ports.ts'
 import { type OpenedTable, openTable } from './open-table.ts'
 import { openResolver } from './resolver.ts'
-import { type ContainerSet, containerTable, type HostSet, labelOf } from './rulesets.ts'
 
 export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'isOpen'> {
   /** `clientId` is the function whose container gets the listener. */

@@ -7,8 +7,8 @@ import { readdirSync } from 'node:fs'
 import { isSystemError, SyscallError } from '../linux/errors.ts'
 import { Table } from '../linux/nftables/table.ts'
 import { readOrEmpty } from '../linux/own-cgroups.ts'
+import { loopbackTable } from './host-rules.ts'
 import { isLasting, refusalOf } from './open-table.ts'
-import { loopbackTable } from './rulesets.ts'
 
 export interface LoopbackGap {
   /** The interfaces that have `route_localnet`. The name `all` stands for every one. */

@@ -6,7 +6,7 @@ import { resolve4 } from 'node:dns/promises'
 import { contain } from '../base/faults.ts'
 import { isSystemError } from '../linux/errors.ts'
 import { addressBytes } from '../linux/nftables/messages.ts'
-import { resolverAddress } from './rulesets.ts'
+import { resolverAddress } from './container-rules.ts'
 
 export interface NameSources {
   readonly own: (name: string) => string | undefined

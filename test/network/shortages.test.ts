@@ -6,9 +6,9 @@ import { systemClock } from '../../src/base/time/clock.ts'
 import { SyscallError } from '../../src/linux/errors.ts'
 import type { Element } from '../../src/linux/nftables/messages.ts'
 import type { Table } from '../../src/linux/nftables/table.ts'
+import { type HostSet, labelOf } from '../../src/network/host-rules.ts'
 import { LocalApp } from '../../src/network/local-app.ts'
 import { refusalOf } from '../../src/network/open-table.ts'
-import { type HostSet, labelOf } from '../../src/network/rulesets.ts'
 import { temporaryDir } from '../store/sample.ts'
 
 const view = { appName: 'a', names: [], admittedBy: [], hosts: '' }

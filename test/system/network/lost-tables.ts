@@ -1,7 +1,8 @@
 /** Prints how many tables the kernel has deleted that were created right after a refused one. */
 import { jump } from '../../../src/linux/nftables/rules.ts'
+import { hostTable } from '../../../src/network/host-rules.ts'
 import { openTable } from '../../../src/network/open-table.ts'
-import { hostTable, type Redirect } from '../../../src/network/rulesets.ts'
+import type { Redirect } from '../../../src/network/rulesets.ts'
 import { Namespace } from './namespace.ts'
 
 function refusedUnlessPlain(redirect: Redirect) {

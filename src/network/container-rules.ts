@@ -1,0 +1,147 @@
+import { LOOPBACK_IFINDEX } from '../linux/constants.ts'
+import * as nft from '../linux/nftables/constants.ts'
+import {
+  addressBytes,
+  portBytes,
+  type TableDefinition,
+  wordBytes,
+} from '../linux/nftables/messages.ts'
+import {
+  accept,
+  differs,
+  drop,
+  equals,
+  type Field,
+  fields,
+  hasBits,
+  isIn,
+  jump,
+  type Rule,
+  refuseDatagram,
+  resetConnection,
+  setTo,
+  targets,
+} from '../linux/nftables/rules.ts'
+import { loopbackFirstByte, siblingFirstByte } from './name-address.ts'
+import {
+  earlyOutput,
+  isFromOutside,
+  isIpv4,
+  isSyn,
+  isUdp,
+  lateOutput,
+  nameSets,
+  natOutput,
+  type Redirect,
+  type RedirectRules,
+  redirectRules,
+  refuse,
+} from './rulesets.ts'
+
+const containerSets = {
+  ...nameSets,
+  /** The app's containers on this node. */
+  peers: { key: ['address'] },
+} as const
+
+export type ContainerSet = keyof typeof containerSets
+
+const { destination, destinationPort, source, sourcePort } = fields
+const newConnectionBit = 0x08
+const loopbackByte = Uint8Array.of(loopbackFirstByte)
+const siblingByte = Uint8Array.of(siblingFirstByte)
+const goesToSibling = equals(fields.destinationFirstByte, siblingByte)
+
+/**
+ * Clients ask Docker's DNS server at `port`. fnd listens on `listenerPort`, which no protocol has,
+ * so that a service can bind port 53 on all addresses.
+ */
+export const resolverAddress = { host: '127.0.0.11', port: 53, listenerPort: 12 }
+
+/** On a network that has Docker's own resolver, its NAT comes first and keeps the queries. */
+function resolverRules(redirect: Redirect): RedirectRules {
+  const host = addressBytes(resolverAddress.host)
+  const [port, listenerPort] = [
+    portBytes(resolverAddress.port),
+    portBytes(resolverAddress.listenerPort),
+  ]
+  const isQuery = [isIpv4, isUdp, equals(destination, host), equals(destinationPort, port)]
+  if (redirect === 'none') return { requests: [], responses: [], chains: {} }
+  if (redirect === 'nat') {
+    const rules = [[...isQuery, setTo(targets.natDestinationPort, listenerPort)]]
+    const hook = { ...natOutput, priority: natOutput.priority + 10 }
+    return { requests: [], responses: [], chains: { nat_resolver: { hook, rules } } }
+  }
+  const isResponse = [isIpv4, isUdp, equals(source, host), equals(sourcePort, listenerPort)]
+  return {
+    requests: [[...isQuery, setTo(targets.udpDestinationPort, listenerPort)]],
+    responses: [[...isResponse, setTo(targets.udpSourcePort, port)]],
+    chains: {},
+  }
+}
+
+/** Packets without the address of a name need not pay for the lookups in the sets. */
+function skipUnlessName(firstByte: Field): Rule {
+  return [isIpv4, differs(firstByte, loopbackByte), differs(firstByte, siblingByte), accept]
+}
+
+export interface ContainerRules {
+  /** The address from which the host reaches the container, if it has a route. */
+  readonly host: string | undefined
+  readonly foreignTtl: number
+  readonly hasResolver: boolean
+}
+
+export function containerTable(
+  { host, foreignTtl, hasResolver }: ContainerRules,
+  redirect: Redirect,
+): TableDefinition<ContainerSet> {
+  const names = redirectRules(redirect)
+  const resolver = resolverRules(hasResolver ? redirect : 'none')
+  const requests = [
+    skipUnlessName(fields.destinationFirstByte),
+    ...names.requests,
+    // The container's own servers would respond at the addresses that no name has.
+    [isIpv4, isSyn, goesToSibling, resetConnection],
+    ...resolver.requests,
+  ]
+  const responses = [
+    skipUnlessName(fields.sourceFirstByte),
+    ...names.responses,
+    ...resolver.responses,
+  ]
+  // Connection tracking must see the port that the client uses, because a direct connection keeps
+  // its entry there when fnd restarts and listens on other ports.
+  const [early, late] = redirect === 'rewrite' ? [responses, requests] : [requests, responses]
+  const isLocalTtl = differs(fields.ttl, Uint8Array.of(foreignTtl))
+  const chains: TableDefinition['chains'] = {
+    ...names.chains,
+    ...resolver.chains,
+    early_output: { hook: earlyOutput, rules: early },
+    late_output: { hook: lateOutput, rules: late },
+    input: {
+      hook: { number: nft.NF_INET_LOCAL_IN, priority: 0 },
+      rules: [
+        [isIpv4, goesToSibling, jump('to_sibling')],
+        [isSyn, jump('check_sender')],
+        [isUdp, hasBits(fields.connectionState, wordBytes(newConnectionBit)), jump('check_sender')],
+      ],
+    },
+    // UDP is not relayed, and the container must not receive what it has sent to another service.
+    to_sibling: {
+      rules: [
+        [isFromOutside, drop],
+        [isUdp, refuseDatagram],
+      ],
+    },
+    check_sender: {
+      rules: [
+        [equals(fields.inputInterface, wordBytes(LOOPBACK_IFINDEX)), accept],
+        ...(host ? [[isIpv4, equals(source, addressBytes(host)), isLocalTtl, accept]] : []),
+        [isIpv4, isIn('peers', source), accept],
+        ...refuse.rules,
+      ],
+    },
+  }
+  return { name: 'fnd', isOwned: false, sets: containerSets, chains }
+}
