@@ -72,6 +72,8 @@ export const coreHelpers = [
   'src/store/state/references.ts',
   'src/model/offsite.ts',
   'src/store/state/rows.ts',
+  'src/store/state/migrate.ts',
+  'src/store/state/migrations.ts',
   'src/lb/busy-cores.ts',
   'src/lb/expected-wait.ts',
   'src/lb/load-report.ts',

@@ -308,7 +308,8 @@ function localState(
     appNames: () => routes.appNames(),
     appsMarkedWith: key => routes.appsMarkedWith(key),
     hostNames: () => routes.hostNames(),
-    clusterVersion: () => db.clusterVersion,
+    // After a snapshot, the database is ahead of the routes until they have been reloaded.
+    clusterVersion: () => routes.clusterVersion,
     nextNodeId: () => db.nextNodeId,
     async proposeLocally(command) {
       const { index, result } = await group.propose(encodeCommand(command, db.clusterVersion))

@@ -19,8 +19,10 @@ import {
 } from '../../store/snapshot/backup.ts'
 import { restoreBackup } from '../../store/snapshot/restore.ts'
 import { pathOfSection } from '../../store/snapshot/sections.ts'
+import { ownCommandVersion } from '../../store/state/codec.ts'
 import { StateDb } from '../../store/state/db.ts'
 import type { RedisApp } from '../../store/state/kinds/redis.ts'
+import { raiseClusterVersion } from '../../store/state/migrate.ts'
 import { packEntries } from '../../volumes/copying/archive.ts'
 import { type ExcerptReader, entriesOfExcerpt } from '../../volumes/copying/reading.ts'
 import { indexExcerpt, readExcerpt, readExcerptPart } from '../../volumes/disk/excerpt.ts'
@@ -62,8 +64,10 @@ export class UnpackedBackup implements AsyncDisposable {
     if (packs !== undefined) await writeParts(packs, this.#dir)
   }
 
+  /** The app is migrated as it would have been in a cluster that was upgraded to this fnd. */
   readApp(name: string): SavedApp {
     using db = new StateDb(join(this.#dir, 'store', 'state.db'))
+    db.amend(tx => raiseClusterVersion(tx, ownCommandVersion))
     return readSavedApp(db.rows, new SecretBox(this.#dir), name)
   }
 

@@ -15,6 +15,8 @@ export type Change =
   | { readonly kind: 'node'; readonly id: number; readonly row: Node | null }
   /** `id` is that of the function. */
   | { readonly kind: 'rollout'; readonly id: string; readonly row: Rollout | null }
+  /** `id` is the version to which the cluster has risen. */
+  | { readonly kind: 'cluster-version'; readonly id: number; readonly row?: never }
   /** Any other row; `id` names its table, for `Store.onTable`. */
   | { readonly kind: 'table'; readonly id: string; readonly row?: never }
 

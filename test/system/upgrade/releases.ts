@@ -50,6 +50,7 @@ export const recentReleases: readonly Release[] = [
   { commit: 'b939a12', commandVersion: 9 },
   { commit: 'a25ffae', commandVersion: 10 },
   { commit: 'd661c39', commandVersion: 11 },
+  { commit: 'e28ea66', commandVersion: 12 },
 ]
 
 /** From the oldest to the latest. */

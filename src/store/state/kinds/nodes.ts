@@ -9,6 +9,7 @@ import type { Applied } from '../applied.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'
+import { raiseClusterVersion } from '../migrate.ts'
 import { clusterVersionOf, type Rows, type Tx } from '../rows.ts'
 import { countUse, isAdmission, isRevoked } from './join-tokens.ts'
 
@@ -58,11 +59,10 @@ const rules = {
   ),
   // The id is never reused.
   'node.remove': rule(3, { id: is.positive }, (tx, { id }) => removeNode(tx, id)),
-  // Allows commands up to this version from now on.
-  'cluster.version': rule(3, { version: is.positive }, (tx, { version }) => {
-    tx.run('UPDATE meta SET cluster_version = max(cluster_version, ?)', version)
-    return done()
-  }),
+  // Allows commands up to this version from now on, and migrates the rows to it.
+  'cluster.version': rule(3, { version: is.positive }, (tx, { version }) =>
+    done(raiseClusterVersion(tx, version)),
+  ),
   // Tests whether all nodes understand the next version: `versionNeeded` keeps it one ahead.
   'cluster.note': rule(Number.POSITIVE_INFINITY, { text: is.text }, () => done()),
 }

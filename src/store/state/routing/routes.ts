@@ -33,11 +33,17 @@ export class RouteTable implements Routes {
   #triggers = new Map<string, Trigger>()
   #triggerCountsByFn = new Map<string, number>()
   #addresses = new Addresses()
+  #clusterVersion = 0
   readonly #listeners = new Set<RouteListener>()
 
   /** Reads the whole state; later changes come through `update`. */
   constructor(rows?: Pick<Tx, 'all'>) {
     if (rows !== undefined) for (const _ of this.#load(rows));
+  }
+
+  /** The command version to which the rows in this table have been migrated. */
+  get clusterVersion(): number {
+    return this.#clusterVersion
   }
 
   fnById(id: string): FnRoute | undefined {
@@ -154,6 +160,7 @@ export class RouteTable implements Routes {
         else if (change.kind === 'fn') this.#updateFn(change.id, change.row, routeChanges)
         else if (change.kind === 'trigger') this.#updateTrigger(change.id, change.row)
         else if (change.kind === 'rollout') this.#putRollout(change.id, change.row, routeChanges)
+        else if (change.kind === 'cluster-version') this.#clusterVersion = change.id
       } catch (cause) {
         this.#report(cause, change.id, Object(change.row).appId)
       }
@@ -194,6 +201,7 @@ export class RouteTable implements Routes {
     for (const [fnId, after] of fresh.#fns) {
       const before = old.get(fnId)
       const isKept =
+        fresh.#clusterVersion === this.#clusterVersion &&
         before !== undefined &&
         sameApps.has(after.app) &&
         isSame(before.fn, after.fn) &&
@@ -221,9 +229,11 @@ export class RouteTable implements Routes {
     this.#triggers = other.#triggers
     this.#triggerCountsByFn = other.#triggerCountsByFn
     this.#addresses = other.#addresses
+    this.#clusterVersion = other.#clusterVersion
   }
 
   *#load(rows: Pick<Tx, 'all'>): Generator<undefined, void> {
+    this.#clusterVersion = Number(rows.all('SELECT cluster_version FROM meta')[0]?.cluster_version)
     yield* this.#loadTable(pages(rows, 'apps'), row => this.#putApp(appFrom(row)))
     yield* this.#loadTable(pages(rows, 'fns'), row => this.#putFn(fnFrom(row)))
     yield* this.#loadTable(pages(rows, 'triggers'), row => this.#putTrigger(triggerFrom(row)))

@@ -1,0 +1,132 @@
+import { expect, test } from 'bun:test'
+import { instanceIdentityOf } from '../../../src/model/deploys/rollout.ts'
+import { settingError } from '../../../src/model/settings/settings.ts'
+import type { Change } from '../../../src/store/state/applied.ts'
+import { ownCommandVersion } from '../../../src/store/state/codec.ts'
+import type { Command } from '../../../src/store/state/commands.ts'
+import { StateDb } from '../../../src/store/state/db.ts'
+import { contentOf } from '../../../src/store/state/kinds/versions.ts'
+import { queriesOf } from '../../../src/store/state/kinds.ts'
+import { raiseClusterVersion } from '../../../src/store/state/migrate.ts'
+import { type Migration, unlessSet } from '../../../src/store/state/migrations.ts'
+import { RouteTable } from '../../../src/store/state/routing/routes.ts'
+import { aFn, anApp, aTrigger, entryOf } from '../sample.ts'
+
+const samples: readonly Migration[] = [
+  { version: 12, app: () => ({ 'test/earlier': 'true' }) },
+  { version: 13, app: app => unlessSet(app, { 'test/open': 'true' }) },
+  { version: 13, fn: (_fn, _app, triggers) => ({ 'test/triggers': String(triggers.length) }) },
+  { version: 14, app: () => ({ 'test/later': 'true' }) },
+]
+
+/** A cluster at version 12, with a deploy that changed `web` and removed `old`. */
+function openShop() {
+  const db = new StateDb(':memory:')
+  const run = (command: Command): void => {
+    expect(db.apply([entryOf(db.appliedIndex + 1, command)])[0]?.ok).toBe(true)
+    db.settle()
+  }
+  run({ type: 'cluster.version', version: 12 })
+  run({ type: 'app.create', app: anApp('A', { name: 'shop' }) })
+  run({ type: 'app.create', app: anApp('B', { annotations: { 'test/open': 'false' } }) })
+  run({ type: 'fn.create', fn: aFn('web', 'A') })
+  run({ type: 'fn.create', fn: aFn('old', 'A') })
+  run({ type: 'trigger.create', trigger: aTrigger('T', 'A', 'old') })
+  run({
+    type: 'batch',
+    commands: [
+      { type: 'app.update', id: 'A', atMs: 5000, patch: { config: { MODE: 'new' } } },
+      { type: 'fn.deploy', id: 'web', atMs: 5000, patch: { image: 'web:2' } },
+      { type: 'fn.delete', id: 'old' },
+    ],
+    rollout: { id: 'R', atMs: 5000, fnIds: ['web'] },
+    deploy: { appName: 'shop', id: 'D', atMs: 5000, ageMs: 0, author: 'admin' },
+  })
+  const migrate = (): Change[] => {
+    let changes: Change[] = []
+    db.amend(tx => {
+      changes = raiseClusterVersion(tx, 13, samples)
+    })
+    return changes
+  }
+  return {
+    db,
+    run,
+    migrate,
+    state: queriesOf(db.rows),
+    [Symbol.dispose]: () => db[Symbol.dispose](),
+  }
+}
+
+test('the migrations between two versions run once, and change nothing but annotations', () => {
+  using shop = openShop()
+  const { state, db } = shop
+  const damaged: unknown[] = []
+  db.onDamage(row => damaged.push(row))
+  const [app, fn] = [state.app('A'), state.fn('web')]
+  const history = () =>
+    ['versions', 'deploy_records', 'restarts'].map(name => db.rows.all(`SELECT * FROM ${name}`))
+  const before = history()
+  shop.migrate()
+  expect<unknown>(state.app('A')).toEqual({ ...app, annotations: { 'test/open': 'true' } })
+  expect<unknown>(state.fn('web')).toEqual({ ...fn, annotations: { 'test/triggers': '0' } })
+  expect(state.app('B')?.annotations).toEqual({ 'test/open': 'false' })
+  expect(state.rollout('web')?.previous.annotations).toEqual({ 'test/triggers': '0' })
+  expect(history()).toEqual(before)
+  expect(damaged).toEqual([])
+  expect(shop.migrate()).toEqual([])
+})
+
+test('what a rollback would bring back is migrated too', () => {
+  using shop = openShop()
+  shop.migrate()
+  const { app, fns } = shop.state.deployChanges('A', 1)
+  expect(app?.before?.annotations).toEqual({ 'test/open': 'true' })
+  expect(app?.after?.annotations).toEqual({ 'test/open': 'true' })
+  expect(fns.map(({ before, after }) => [before?.fn.annotations, after?.fn.annotations])).toEqual([
+    [{ 'test/triggers': '1' }, undefined],
+    [{ 'test/triggers': '0' }, { 'test/triggers': '0' }],
+  ])
+  shop.run({ type: 'fn.traffic', id: 'web', atMs: 6000, shares: [{ version: 1, percent: 100 }] })
+  expect(shop.state.fn('web')?.annotations).toEqual({ 'test/triggers': '0' })
+})
+
+test.each(['an entry', 'a snapshot'])('routes get the rows with the version, by %s', way => {
+  using shop = openShop()
+  const routes = new RouteTable(shop.db.rows)
+  const view = () => [routes.clusterVersion, routes.fnById('web')?.app.annotations['test/open']]
+  const seen: unknown[] = []
+  routes.onChange(() => seen.push(view()))
+  const changes = shop.migrate()
+  if (way === 'an entry') routes.update(changes)
+  else {
+    for (const _ of routes.reset(shop.db.rows))
+      expect(view()).toEqual(seen.length === 0 ? [12, undefined] : [13, 'true'])
+  }
+  expect(seen).toEqual([[13, 'true']])
+})
+
+test('a row that cannot be read does not block the upgrade', () => {
+  using shop = openShop()
+  shop.db.amend(tx => tx.run(`UPDATE apps SET annotations = '{"' WHERE id = 'B'`))
+  shop.migrate()
+  expect(shop.db.clusterVersion).toBe(13)
+  expect(shop.state.app('A')?.annotations).toEqual({ 'test/open': 'true' })
+})
+
+test('the real migrations write valid settings, and replace no instance', () => {
+  using shop = openShop()
+  const routes = new RouteTable(shop.db.rows)
+  shop.db.onChanges(changes => routes.update(changes))
+  const before = routes.fnById('web')
+  shop.run({ type: 'cluster.version', version: ownCommandVersion })
+  const after = routes.fnById('web')
+  if (before === undefined || after === undefined) throw new Error('web has no route')
+  expect(routes.clusterVersion).toBe(ownCommandVersion)
+  expect(instanceIdentityOf(after)).toBe(instanceIdentityOf(before))
+  expect(contentOf(after.fn)).toEqual(contentOf(before.fn))
+  for (const kind of ['app', 'fn'] as const) {
+    for (const [key, value] of Object.entries(after[kind].annotations))
+      expect(settingError(kind, key, value)).toBeUndefined()
+  }
+})
