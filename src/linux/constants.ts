@@ -38,6 +38,7 @@ export const MFD_CLOEXEC = 1
 export const MFD_ALLOW_SEALING = 2
 export const MFD_EXEC = 0x10
 export const POLLIN = 1
+export const POLLOUT = 4
 export const POLLERR = 8
 export const POLLHUP = 0x10
 export const POLLRDHUP = 0x2000
@@ -206,6 +207,7 @@ export const SKF_NET_OFF = -0x10_0000
 
 // epoll(7)
 export const EPOLLIN = 1
+export const EPOLLOUT = 4
 export const EPOLL_CTL_ADD = 1
 export const EPOLL_CTL_DEL = 2
 
@@ -234,6 +236,7 @@ export const SO_REUSEADDR = 2
 export const SO_RCVBUF = 8
 export const SO_KEEPALIVE = 9
 export const SO_TYPE = 3
+export const SO_ERROR = 4
 export const SO_LINGER = 13
 export const SO_SNDTIMEO = 21
 export const SO_ATTACH_FILTER = 26
@@ -247,6 +250,7 @@ export const IPPROTO_ICMPV6 = 58
 export const IP_PKTINFO = 8
 export const IP_FREEBIND = 15
 export const IP_TRANSPARENT = 19
+export const IP_BIND_ADDRESS_NO_PORT = 24
 export const IP_MULTICAST_ALL = 49
 export const IPV6_V6ONLY = 26
 export const IPV6_RECVPKTINFO = 49
@@ -287,12 +291,16 @@ export const IFA_F_NODAD = 0x2
 export const IFA_F_NOPREFIXROUTE = 0x200
 export const LOOPBACK_IFINDEX = 1
 export const RTM_NEWROUTE = 24
+export const RT_TABLE_MAIN = 254
 export const RT_TABLE_LOCAL = 255
+export const RT_SCOPE_UNIVERSE = 0
 export const RT_SCOPE_HOST = 254
 export const RTPROT_STATIC = 4
+export const RTN_UNICAST = 1
 export const RTN_LOCAL = 2
 export const RTA_DST = 1
 export const RTA_OIF = 4
+export const RTA_GATEWAY = 5
 export const RTA_PREFSRC = 7
 
 // netlink(7) and sock_diag(7)

@@ -26,6 +26,24 @@ export function setLocalRoute(destination: Subnet, source: string): void {
       [kernel.RTA_PREFSRC, addressBytes(source)],
     ]),
   ])
+  replaceRoute(body)
+}
+
+/** Does `ip route replace DESTINATION via GATEWAY`. Throws `SyscallError`. */
+export function setGatewayRoute(destination: Subnet, gateway: string): void {
+  const body = Buffer.concat([
+    Uint8Array.of(kernel.AF_INET, destination.prefixLength, 0, 0),
+    Uint8Array.of(kernel.RT_TABLE_MAIN, kernel.RTPROT_STATIC, kernel.RT_SCOPE_UNIVERSE),
+    Uint8Array.of(kernel.RTN_UNICAST, 0, 0, 0, 0),
+    encodeAttributes([
+      [kernel.RTA_DST, addressBytes(destination.address)],
+      [kernel.RTA_GATEWAY, addressBytes(gateway)],
+    ]),
+  ])
+  replaceRoute(body)
+}
+
+function replaceRoute(body: Buffer): void {
   const flags = kernel.NLM_F_ACK | kernel.NLM_F_CREATE | kernel.NLM_F_REPLACE
   using resources = new DisposableStack()
   const fd = resources.adopt(openNetlink(kernel.NETLINK_ROUTE), closeSync)

@@ -1,3 +1,4 @@
+import { publishedSource } from '../model/network/published-ports.ts'
 import { LOOPBACK_IFINDEX } from '../linux/constants.ts'
 import * as nft from '../linux/nftables/constants.ts'
 import {
@@ -138,6 +139,7 @@ export function containerTable(
       rules: [
         [equals(fields.inputInterface, wordBytes(LOOPBACK_IFINDEX)), accept],
         ...(host ? [[isIpv4, equals(source, addressBytes(host)), isLocalTtl, accept]] : []),
+        [isIpv4, equals(source, addressBytes(publishedSource)), isLocalTtl, accept],
         [isIpv4, isIn('peers', source), accept],
         ...refuse.rules,
       ],

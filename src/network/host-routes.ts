@@ -1,7 +1,10 @@
-/** Asks the kernel what the host's packets to a container look like. */
+/** What the host's packets to a container look like, and how the responses get back. */
 import { closeSync } from 'node:fs'
 import type { Address } from '../base/parse/address.ts'
 import { AF_INET, SOCK_CLOEXEC, SOCK_DGRAM } from '../linux/constants.ts'
+import { setGatewayRoute } from '../linux/routes.ts'
+import { publishedSource } from '../model/network/published-ports.ts'
+import { isLasting } from './open-table.ts'
 import { addressBytes } from '../linux/nftables/messages.ts'
 import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { mustSyscall, syscall } from '../linux/syscall.ts'
@@ -21,6 +24,18 @@ export function sourceAddressFor(destination: string): string | undefined {
     return localAddressOf(fd).host
   } finally {
     closeSync(fd)
+  }
+}
+
+/**
+ * Runs in a container's network, which has no default route if Docker's network is internal. The
+ * kernel refuses the route once the container has exited and lost its address.
+ */
+export function routePublishedClients(host: string): void {
+  try {
+    setGatewayRoute({ address: publishedSource, prefixLength: 32 }, host)
+  } catch (cause) {
+    if (!isLasting(cause)) throw cause
   }
 }
 

@@ -7,7 +7,7 @@ import type { Element } from '../linux/nftables/messages.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import { ContainerNames, type ContainerRole } from './container-names.ts'
 import { type ContainerSet, containerTable } from './container-rules.ts'
-import { sourceAddressFor } from './host-routes.ts'
+import { routePublishedClients, sourceAddressFor } from './host-routes.ts'
 import { type HostSet, labelOf } from './host-rules.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
 import { type NamedPort, NamedPorts, type NamedPortsDeps, type ServiceName } from './named-ports.ts'
@@ -113,6 +113,7 @@ export class LocalApp implements Disposable {
     const { foreignTtl } = this.#deps
     const { address } = network
     const host = address && sourceAddressFor(address)
+    if (host) network.enter(() => routePublishedClients(host))
     const hasResolver = role.opensAnyPort === true
     const names = new ContainerNames(network, role, this.#view.names)
     const { table, whyNoNames } = network.enter(() =>

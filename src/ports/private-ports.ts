@@ -56,6 +56,7 @@ import { OpenPorts, type PortState, portStates, type SettledState } from './open
 import { isTarget, type Target } from './peer-streams.ts'
 import { PrimaryChecks } from './primary-check.ts'
 import { PrimaryWatch } from './primary-watch.ts'
+import { ClientSource } from './published/client-source.ts'
 import { limitsFor } from './published/limits.ts'
 import { PublishedPorts } from './published/published-ports.ts'
 import { Relay } from './relay.ts'
@@ -155,7 +156,7 @@ export class PrivatePorts implements Disposable {
       lastsUntilExit: ({ fnId }) => replicaGroupOf(routes.get(fnId)?.fn.annotations) !== undefined,
       watch: ({ fnId }, host, server) =>
         finishesRequests(this.#specOf(fnId)) ? this.#activity.watch(host, server) : server,
-      backlogOf: target => this.#published?.backlogOf(target),
+      connectTcp: async (target, address) => this.#published?.connectTcp(target, address),
       connectUdp: (target, instance) => this.#published?.connectUdp(target, instance),
       waitMsOf: target => this.#waitMsOf(target),
     })
@@ -260,7 +261,8 @@ export class PrivatePorts implements Disposable {
     const { clusterId, nodeId } = cluster.store.identity
     const node = { config, addresses, metrics, clusterId, nodeId, clock: cluster.clock }
     const limits = limitsFor(openFilesHardMax())
-    return new PublishedPorts({ ...node, limits, relay: this.#relay, turns: this.#turns })
+    const source = new ClientSource(config)
+    return new PublishedPorts({ ...node, limits, source, relay: this.#relay, turns: this.#turns })
   }
 
   /** The client of a published port waits through a restart, also if it is the first client. */

@@ -1,11 +1,11 @@
 /** Joins each client to the instance of its service, on this node or on another. */
 
+import type { Address } from '../base/parse/address.ts'
 import { backoffMs } from '../base/time/backoff.ts'
 import type { TimerClock } from '../base/time/clock.ts'
 import { sleep } from '../base/time/wait.ts'
 import type { PortLinks } from '../cluster/link/port-links.ts'
 import type { TcpPorts } from '../exec/driver.ts'
-import type { Backlog } from './backlog.ts'
 import type { SettledState } from './open-ports.ts'
 import { PeerStreams, type Target } from './peer-streams.ts'
 import { joinSides, type Side } from './side.ts'
@@ -32,8 +32,8 @@ export interface RelayDeps {
   readonly watch?: (target: Target, host: string, server: Side) => Side
   /** Whether the connection stays open while its instance stops. */
   readonly lastsUntilExit?: (target: Target) => boolean
-  /** Bounds what the connections of a published port keep for an instance that reads slowly. */
-  readonly backlogOf?: (target: Target) => Backlog | undefined
+  /** Connects for the client of a published port, which must not look like a local one. */
+  readonly connectTcp?: (target: Target, address: Address) => Promise<SocketSide | undefined>
   /** Opens the instance's side of a UDP flow. */
   readonly connectUdp?: (target: Target, instance: TcpPorts) => Side | undefined
   /** How long a client may wait. 0 if the service is stopped or gone, or its home is lost. */
@@ -105,10 +105,11 @@ export class Relay implements Disposable {
     if (target.published === 'udp') return instance && this.#deps.connectUdp?.(target, instance)
     const address = instance?.addressOf(target.port)
     if (instance === undefined || address === undefined) return undefined
-    const server = await SocketSide.connect(address, this.#deps.turns)
+    const server = await (target.published
+      ? this.#deps.connectTcp?.(target, address)
+      : SocketSide.connect(address, this.#deps.turns))
     if (server === undefined) return undefined
     if (instance.stopping.aborted) return void server.close()
-    if (target.published) server.backlog = this.#deps.backlogOf?.(target)
     const servers = this.#serversOf(instance)
     if (!server.isClosed && !this.#deps.lastsUntilExit?.(target)) servers.add(server)
     server.onClosed = () => servers.delete(server)

@@ -90,7 +90,7 @@ export class SocketSide implements Side {
     })
   }
 
-  /** Takes over the connection of a published port. `header` precedes what the client sends. */
+  /** Takes over a connection of a published port. `header` precedes what the client sends. */
   static adopt(fd: number, turns: Turns, header?: Buffer): Promise<SocketSide | undefined> {
     return new Promise(resolve => {
       const socket = SocketSide.#handlers(turns, side => {

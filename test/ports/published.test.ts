@@ -11,6 +11,7 @@ import { AF_INET, SOCK_STREAM } from '../../src/linux/constants.ts'
 import { mustSyscall } from '../../src/linux/syscall.ts'
 import type { Metrics } from '../../src/metrics/metrics.ts'
 import { Backlog } from '../../src/ports/backlog.ts'
+import { ClientSource } from '../../src/ports/published/client-source.ts'
 import { limitsFor, portToShrink } from '../../src/ports/published/limits.ts'
 import { PublishedPorts } from '../../src/ports/published/published-ports.ts'
 import { proxyHeaderOf, socketNameOf } from '../../src/ports/published/socket-names.ts'
@@ -24,6 +25,8 @@ import { openPlainLinks } from './plain-links.ts'
 import { ask, open, readAll } from './tcp-client.ts'
 
 const host = '127.0.0.1'
+/** Stands for the real source address, whose route needs root. */
+const source = '127.0.0.99'
 
 /** Clients come to node 1. The instance is on node `home`, and echoes TCP, and UDP at port 53. */
 async function setUp(home: number, { limits = limitsFor(2 ** 20), isDevelopment = false } = {}) {
@@ -31,6 +34,9 @@ async function setUp(home: number, { limits = limitsFor(2 ** 20), isDevelopment 
   const tcp = createServer({ allowHalfOpen: true }, one => one.on('error', () => {}).pipe(one))
   const udp = createSocket({ type: 'udp4', recvBufferSize: 2 ** 20 })
   udp.on('message', (bytes, from) => udp.send(bytes, from.port, from.address))
+  const senders: (string | undefined)[] = []
+  tcp.on('connection', one => senders.push(one.remoteAddress))
+  udp.on('message', (_, from) => senders.push(from.address))
   await Promise.all([once(tcp.listen(0, host), 'listening'), once(udp.bind(0, host), 'listening')])
   resources.defer(() => void [tcp.close(), udp.close()])
   const instanceOf = (stopping: AbortSignal) => ({
@@ -47,6 +53,7 @@ async function setUp(home: number, { limits = limitsFor(2 ** 20), isDevelopment 
     ...{ clock, nodeId: 1, turns, nodeOf: () => home, waitMsOf: () => 600_000 },
     links: resources.use(openPlainLinks()),
     instanceOf: () => (state.isUp ? state.instance : undefined),
+    connectTcp: (target, address) => ports.connectTcp(target, address),
     connectUdp: (target, instance) => ports.connectUdp(target, instance),
   })
   const [port, ownPort] = [await freePort(), await freePort()]
@@ -56,13 +63,14 @@ async function setUp(home: number, { limits = limitsFor(2 ** 20), isDevelopment 
   const ports: PublishedPorts = new PublishedPorts({
     ...{ clock, turns, limits, nodeId: 1, clusterId: crypto.randomUUID() },
     relay: resources.use(relay),
+    source: new ClientSource(read.config, source),
     config: { ...read.config, isDevelopment },
     addresses: { list: () => [] },
     metrics: { add: one => void added.push(one) },
   })
   resources.use(ports)
   return Object.assign(resources, {
-    ...{ port, ownPort, state, address: `${host}:${port}` },
+    ...{ port, ownPort, state, senders, address: `${host}:${port}` },
     publish(entries: string, settings: Record<string, string> = {}) {
       const annotations = { 'fnd.io/publish': JSON.stringify(entries), ...settings }
       const fn = aFn('f', 'a', { name: 'git', annotations })
@@ -116,6 +124,16 @@ describe.each([1, 2])('with the instance on node %d', home => {
     node.publish('')
     await expect(ending).rejects.toMatchObject({ code: 'ECONNRESET' })
     expect(await ask(node.address, 'x')).toBe('')
+  })
+
+  test('the server sees the source address, unless a PROXY header names the client', async () => {
+    using node = await setUp(home)
+    node.publish(`${node.port}:22,${node.port}:53/udp`)
+    await ask(node.address, 'x')
+    await (await node.udpClient()).echo('x')
+    node.publish(`${node.port}:22`, { 'fnd.io/proxy-protocol': '"22"' })
+    await ask(node.address, 'x')
+    expect(node.senders).toEqual([source, source, host])
   })
 
   test('the PROXY header comes first, also if the client is silent', async () => {

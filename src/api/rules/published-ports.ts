@@ -6,8 +6,10 @@ import {
   databaseWarningOf,
   isOnlyLocal,
   localAdviceOf,
+  portsNeedingSource,
   publishedPortsOf,
   sendsProxyHeader,
+  sourceAdvice,
 } from '../../model/network/published-ports.ts'
 import type { Fn } from '../../model/objects.ts'
 import { databasePorts, mailPorts } from '../../model/services/known-ports.ts'
@@ -72,7 +74,7 @@ function warningsOf({ app, wanted: fn }: FnState): string[] {
       isTcp &&
         mailPorts.includes(port.target) &&
         !sendsProxyHeader(fn.annotations, port) &&
-        `${subject}, and sees every client at a local address; a mail server that trusts that address relays mail for anyone, so remove it from the trusted networks, or set --proxy-protocol ${port.target}`,
+        `${subject}, and sees all clients at one address; a mail server that trusts that address relays mail for anyone, and a ban of it stops all mail, so set --proxy-protocol ${port.target}`,
     ]
     return texts.filter(text => text !== false)
   })
@@ -87,6 +89,7 @@ export async function checkPortClaims(
   { routes, survey }: PortFacts,
   author: Pick<AdminRequest, 'sees'>,
 ): Promise<void> {
+  if (survey !== undefined) await checkSources(all, survey)
   const claims = all
     .flatMap(({ fns }) => fns.filter(isWritten))
     .flatMap(({ before, after }) => {
@@ -111,6 +114,22 @@ export async function checkPortClaims(
   const open = stored.flatMap(({ fn }) => publishedPortsOf(fn))
   const fresh = claims.filter(({ port }) => !open.some(one => overlaps(one, port)))
   if (survey !== undefined && fresh.length > 0) await checkNodes(fresh, survey)
+}
+
+/** Refuses to open a process to other machines if it could take them for its own machine. */
+async function checkSources(all: readonly Transition[], survey: PortSurvey): Promise<void> {
+  const [opened] = all
+    .flatMap(({ fns }) => fns.filter(isWritten))
+    .flatMap(({ before, after: { wanted: fn } }) => {
+      const held = portsNeedingSource(before?.fn).map(labelOf)
+      const added = portsNeedingSource(fn).filter(port => !held.includes(labelOf(port)))
+      return added.map(port => ({ port, fn }))
+    })
+  if (opened === undefined) return
+  const node = (await survey([])).nodes.find(one => one.whyNoSource !== undefined)
+  if (node === undefined) return
+  const problem = `on node ${node.nodeName} it would take every client for a local one, because ${node.whyNoSource}`
+  throw taken(opened.fn, opened.port, `${problem}; ${sourceAdvice}`)
 }
 
 async function checkNodes(

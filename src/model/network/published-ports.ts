@@ -11,6 +11,12 @@ export const proxyProtocolSetting = annotationKeyOf(published.proxiedPorts)
 /** An annotation of the app, which only an admin may change. */
 export const allowedPortsSetting = 'fnd.io/allow-ports'
 
+/**
+ * The address at which servers see the clients of published ports. RFC 7526 has retired its range,
+ * so no machine has it, and it is in none of the private ranges that servers trust.
+ */
+export const publishedSource = '192.88.99.99'
+
 /** A list of ports and ranges, stored as `2222,27000-27100`. */
 export const portRanges = listOf('ports', 'ports or ranges, as in 2222,27000-27100', text => {
   const [, first, last = first] = /^([1-9]\d*)(?:-([1-9]\d*))?$/.exec(text) ?? []
@@ -46,6 +52,25 @@ export function sendsProxyHeader(annotations: Annotations, port: PublishedPort):
 export function isOnlyLocal({ host }: PublishedPort): boolean {
   return host !== undefined && isLoopback(host)
 }
+
+/** Whether the port's clients are truly local, or a header tells the server who they are. */
+export function mayComeFromLoopback(
+  port: PublishedPort & { readonly hasProxyHeader: boolean },
+): boolean {
+  return port.hasProxyHeader || isOnlyLocal(port)
+}
+
+/** The ports that a node can serve only from `publishedSource`. A process listens on loopback. */
+export function portsNeedingSource(fn: Fn | undefined): PublishedPort[] {
+  if (!fn?.image.startsWith('bundle:')) return []
+  return publishedPortsOf(fn).filter(
+    port =>
+      !mayComeFromLoopback({ ...port, hasProxyHeader: sendsProxyHeader(fn.annotations, port) }),
+  )
+}
+
+/** What to do about a node that cannot use `publishedSource`. */
+export const sourceAdvice = `run fnd as root, or add the route yourself with: sudo ip route add local ${publishedSource} dev lo`
 
 /** The advice with which a warning of an open port ends. */
 export function localAdviceOf({ port, target, protocol }: PublishedPort): string {

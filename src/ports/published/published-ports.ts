@@ -4,11 +4,13 @@
  */
 import { FndError } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
+import type { Address } from '../../base/parse/address.ts'
 import type { TimerClock } from '../../base/time/clock.ts'
 import { PacedTimer } from '../../base/time/paced-timer.ts'
 import type { TcpPorts } from '../../exec/driver.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
+import { portsNeedingSource, sourceAdvice } from '../../model/network/published-ports.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { labelOf } from '../../model/settings/sections/published.ts'
 import type { Warning } from '../../model/warnings/health.ts'
@@ -18,12 +20,15 @@ import { claimAddress } from '../claim.ts'
 import type { Target } from '../peer-streams.ts'
 import type { Relay } from '../relay.ts'
 import type { Side } from '../side.ts'
+import { SocketSide } from '../socket-side.ts'
 import type { Turns } from '../turns.ts'
 import { type ClaimDeps, claimNameOf, claimPort } from './claims.ts'
+import type { ClientSource } from './client-source.ts'
 import { type Limits, Slots } from './limits.ts'
 import type { OpenPort } from './open-port.ts'
 import { type PlannedPort, planPorts } from './plan.ts'
 import { Poller, unit } from './poller.ts'
+import { connectFrom } from './server-sockets.ts'
 import { closeSocket, Datagrams } from './sockets.ts'
 import { TcpPort } from './tcp-port.ts'
 import { UdpPort } from './udp-port.ts'
@@ -35,6 +40,7 @@ export interface PublishedPortsDeps extends ClaimDeps {
   readonly relay: Pick<Relay, 'join' | 'tryJoin' | 'closeLinksOf'>
   readonly turns: Turns
   readonly limits: Limits
+  readonly source: ClientSource
   readonly metrics: Pick<Metrics, 'add'>
 }
 
@@ -65,6 +71,8 @@ export class PublishedPorts implements Disposable {
   readonly #services = new Map<string, Service>()
   #stopped: ReadonlySet<string> = new Set()
   #planned: readonly PlannedPort[] = []
+  /** The services whose clients this node refuses if it cannot use its source address. */
+  #needingSource: readonly FnRoute[] = []
   #cancelReopen: (() => void) | undefined
 
   constructor(deps: PublishedPortsDeps) {
@@ -80,6 +88,7 @@ export class PublishedPorts implements Disposable {
   /** The routes are in the order of their creation. */
   update(routes: readonly FnRoute[]): void {
     this.#planned = planPorts(routes)
+    this.#needingSource = routes.filter(({ fn }) => portsNeedingSource(fn).length > 0)
     // The clients that came during a stop say nothing about the service after its start.
     for (const { planned, counts } of this.#ports())
       if (this.#stopped.has(planned.fnId)) counts.failedMs = -Infinity
@@ -107,8 +116,12 @@ export class PublishedPorts implements Disposable {
     return own.reduce((sum, { planned, size }) => sum + (planned.protocol === 'tcp' ? size : 0), 0)
   }
 
-  backlogOf({ fnId }: Target): Backlog {
-    return this.#serviceOf(fnId).backlog
+  async connectTcp({ fnId, port }: Target, address: Address): Promise<SocketSide | undefined> {
+    const source = this.#deps.source.choose(address.host, this.#leadingTo(fnId, 'tcp', port))
+    const fd = source === undefined ? undefined : await connectFrom(source, address)
+    const server = fd === undefined ? undefined : await SocketSide.adopt(fd, this.#deps.turns)
+    if (server !== undefined) server.backlog = this.#serviceOf(fnId).backlog
+    return server
   }
 
   connectUdp({ fnId, port }: Target, instance: TcpPorts): Side | undefined {
@@ -136,7 +149,7 @@ export class PublishedPorts implements Disposable {
         warnings.push({ subject, code: 'published-port-unserved', message, hint, expected: true })
       }
     }
-    return warnings
+    return [...warnings, ...this.#sourceWarnings()]
   }
 
   [Symbol.dispose](): void {
@@ -148,10 +161,27 @@ export class PublishedPorts implements Disposable {
     return Array.from(this.#open.values(), ({ port }) => port)
   }
 
+  #leadingTo(fnId: string, protocol: PlannedPort['protocol'], target: number): PlannedPort[] {
+    return this.#planned.filter(
+      one => one.fnId === fnId && one.protocol === protocol && one.target === target,
+    )
+  }
+
+  #sourceWarnings(): Warning[] {
+    const reason = this.#needingSource.length > 0 && this.#deps.source.whyProcessesAreClosed()
+    if (!reason) return []
+    return this.#needingSource.map(({ app, fn }) => ({
+      subject: `${app.name}/${fn.name}`,
+      code: 'published-port-unavailable',
+      message: `${app.name}/${fn.name} gets no clients of its published ports on this node, because it would take them for local ones: ${reason}`,
+      hint: sourceAdvice,
+    }))
+  }
+
   #serviceOf(fnId: string): Service {
     const known = this.#services.get(fnId)
     if (known !== undefined) return known
-    const { clock } = this.#deps
+    const { clock, source } = this.#deps
     // The instance's end of a connection does not know which published port its client has used.
     const countDrop = (protocol: PlannedPort['protocol'], target?: number) => {
       const isOwn = (one: PlannedPort) =>
@@ -161,10 +191,12 @@ export class PublishedPorts implements Disposable {
     }
     const poller = new Poller()
     const onDropped = (target: number) => countDrop('udp', target)
+    const sourceFor = (host: string, target: number) =>
+      source.choose(host, this.#leadingTo(fnId, 'udp', target))
     const service = {
       poller,
       backlog: new Backlog(backlogBytesMax, () => countDrop('tcp')),
-      udpServers: new UdpServers({ clock, poller, datagrams: this.#datagrams, onDropped }),
+      udpServers: new UdpServers({ clock, poller, datagrams: this.#datagrams, sourceFor, onDropped }),
     }
     this.#services.set(fnId, service)
     return service

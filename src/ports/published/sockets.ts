@@ -5,7 +5,6 @@
  */
 import { ptr } from 'bun:ffi'
 import { constants } from 'node:os'
-import type { Address } from '../../base/parse/address.ts'
 import * as c from '../../linux/constants.ts'
 import { SyscallError } from '../../linux/errors.ts'
 import { mustSyscall, syscall } from '../../linux/syscall.ts'
@@ -100,14 +99,6 @@ export function localNameOf(fd: number): Buffer {
 export function refuseClient(fd: number): void {
   setResetOnClose(fd, true)
   closeSocket(fd)
-}
-
-/** Returns a UDP socket that is connected to an IPv4 address, or undefined. */
-export function connectUdp(address: Address): number | undefined {
-  const fd = syscall('socket', c.AF_INET, c.SOCK_DGRAM | flags, 0)
-  if (fd < 0) return undefined
-  const name = socketNameOf(address)
-  return syscall('connect', fd, name, name.length) === 0 ? fd : void closeSocket(fd)
 }
 
 /** The offsets in one block of memory: a `msghdr`, its `iovec`, and what they point to. */

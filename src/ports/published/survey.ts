@@ -17,6 +17,8 @@ const isNodePorts = is.object({
   nodeName: is.text,
   /** In the order of the request. A port that the node can open has no reason. */
   ports: is.array(is.object({ reason: is.optional(is.text), hasAddress: is.boolean })),
+  /** Why a process on the node would take the clients of a published port for local ones. */
+  whyNoSource: is.optional(is.text),
 })
 
 export interface PortSurveyResult {
@@ -42,14 +44,16 @@ export function openPortSurvey(
   const { store, nodeId } = cluster
   const gather = method.share(cluster, async ports => {
     const { probePort } = await import('./claims.ts')
+    const { ClientSource } = await import('./client-source.ts')
+    const whyNoSource = new ClientSource(deps.config).whyProcessesAreClosed()
     const all = { ...deps, clusterId: store.identity.clusterId }
     const probe = () => ports.map(port => probePort(all, { ...port, host: port.host }))
     const nodeName = store.state.node(nodeId)?.name || String(nodeId)
     const first = probe()
-    if (first.every(({ reason }) => reason === undefined)) return { nodeName, ports: first }
+    if (first.every(({ reason }) => reason === undefined)) return { nodeName, whyNoSource, ports: first }
     // Another node on this machine may have been probing the port at the same moment.
     await sleep(cluster.clock, retryMs * (1 + (nodeId % 8)))
-    return { nodeName, ports: probe() }
+    return { nodeName, whyNoSource, ports: probe() }
   })
   return async ports => {
     const { responses, missing } = await gather([...ports])

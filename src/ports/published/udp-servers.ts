@@ -5,12 +5,15 @@ import type { TcpPorts } from '../../exec/driver.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import type { Side } from '../side.ts'
 import type { Poller } from './poller.ts'
-import { closeSocket, connectUdp, type Datagrams } from './sockets.ts'
+import { startConnection } from './server-sockets.ts'
+import { closeSocket, type Datagrams } from './sockets.ts'
 
 export interface UdpServersDeps {
   readonly clock: TimerClock
   readonly poller: Poller
   readonly datagrams: Datagrams
+  /** Returns the address to send from, or undefined if the server may get no clients. */
+  readonly sourceFor: (host: string, port: number) => string | undefined
   /** Called with the instance's port for each datagram that is dropped at a limit. */
   readonly onDropped: (port: number) => void
 }
@@ -34,7 +37,8 @@ export class UdpServers {
   /** Each flow has a socket of its own, so that the server can tell the clients apart. */
   connect(instance: TcpPorts, port: number): Side | undefined {
     const address = instance.stopping.aborted ? undefined : instance.boundAddressOf(port)
-    const fd = address && connectUdp(address)
+    const source = address && this.#deps.sourceFor(address.host, port)
+    const fd = address && source ? startConnection('udp', source, address) : undefined
     if (fd === undefined) return undefined
     try {
       return this.#sideOf(fd, port, this.#flowsOf(instance))

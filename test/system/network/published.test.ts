@@ -5,6 +5,7 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { systemClock as clock } from '../../../src/base/time/clock.ts'
 import { readConfig } from '../../../src/config/config.ts'
+import { ClientSource } from '../../../src/ports/published/client-source.ts'
 import { limitsFor } from '../../../src/ports/published/limits.ts'
 import { PublishedPorts } from '../../../src/ports/published/published-ports.ts'
 import { Relay } from '../../../src/ports/relay.ts'
@@ -36,6 +37,7 @@ function setUp(home: number, entries: string, port: number) {
     ...{ clock, nodeId: 1, turns, nodeOf: () => home, waitMsOf: () => 60_000 },
     links: resources.use(openPlainLinks()),
     instanceOf: () => ({ addressOf, boundAddressOf: addressOf, stopping, refusesCalls: true }),
+    connectTcp: (target, address) => ports.connectTcp(target, address),
     connectUdp: (target, instance) => ports.connectUdp(target, instance),
   })
   const read = readConfig({}, { FND_DATA: '/nowhere' })
@@ -43,6 +45,7 @@ function setUp(home: number, entries: string, port: number) {
   const ports: PublishedPorts = new PublishedPorts({
     ...{ clock, turns, relay, nodeId: 1, clusterId: crypto.randomUUID(), config: read.config },
     limits: limitsFor(2 ** 20),
+    source: new ClientSource(read.config, host),
     addresses: { list: () => [] },
     metrics: { add: () => undefined },
   })
