@@ -1,4 +1,3 @@
-import { publishedSource } from '../model/network/published-ports.ts'
 import { LOOPBACK_IFINDEX } from '../linux/constants.ts'
 import * as nft from '../linux/nftables/constants.ts'
 import {
@@ -23,6 +22,7 @@ import {
   setTo,
   targets,
 } from '../linux/nftables/rules.ts'
+import { publishedSource } from '../model/network/published-ports.ts'
 import { loopbackFirstByte, siblingFirstByte } from './name-address.ts'
 import {
   earlyOutput,

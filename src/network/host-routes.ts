@@ -2,12 +2,12 @@
 import { closeSync } from 'node:fs'
 import type { Address } from '../base/parse/address.ts'
 import { AF_INET, SOCK_CLOEXEC, SOCK_DGRAM } from '../linux/constants.ts'
-import { setGatewayRoute } from '../linux/routes.ts'
-import { publishedSource } from '../model/network/published-ports.ts'
-import { isLasting } from './open-table.ts'
 import { addressBytes } from '../linux/nftables/messages.ts'
 import { readOrEmpty } from '../linux/own-cgroups.ts'
+import { setGatewayRoute } from '../linux/routes.ts'
 import { mustSyscall, syscall } from '../linux/syscall.ts'
+import { publishedSource } from '../model/network/published-ports.ts'
+import { isLasting } from './open-table.ts'
 
 const socketAddressBytes = 16
 

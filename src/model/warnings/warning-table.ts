@@ -59,8 +59,10 @@ const apps = {
     remedy: 'Use smaller connection pools.',
   },
   'published-port-unavailable': {
-    meaning: 'The node cannot open a [published port](../topics/published-ports.md), or would make its clients [look local](../topics/published-ports.md#without-root).',
-    remedy: 'Free the port, publish another, or follow the hint. The node tries again every second.',
+    meaning:
+      'The node cannot open a [published port](../topics/published-ports.md), or would make its clients [look local](../topics/published-ports.md#without-root).',
+    remedy:
+      'Free the port, publish another, or follow the hint. The node tries again every second.',
   },
   'published-port-unserved': {
     meaning:

@@ -196,7 +196,13 @@ export class PublishedPorts implements Disposable {
     const service = {
       poller,
       backlog: new Backlog(backlogBytesMax, () => countDrop('tcp')),
-      udpServers: new UdpServers({ clock, poller, datagrams: this.#datagrams, sourceFor, onDropped }),
+      udpServers: new UdpServers({
+        clock,
+        poller,
+        datagrams: this.#datagrams,
+        sourceFor,
+        onDropped,
+      }),
     }
     this.#services.set(fnId, service)
     return service

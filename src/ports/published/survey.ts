@@ -50,7 +50,8 @@ export function openPortSurvey(
     const probe = () => ports.map(port => probePort(all, { ...port, host: port.host }))
     const nodeName = store.state.node(nodeId)?.name || String(nodeId)
     const first = probe()
-    if (first.every(({ reason }) => reason === undefined)) return { nodeName, whyNoSource, ports: first }
+    if (first.every(({ reason }) => reason === undefined))
+      return { nodeName, whyNoSource, ports: first }
     // Another node on this machine may have been probing the port at the same moment.
     await sleep(cluster.clock, retryMs * (1 + (nodeId % 8)))
     return { nodeName, whyNoSource, ports: probe() }

@@ -5,9 +5,14 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { systemClock } from '../../../src/base/time/clock.ts'
+import { readConfig } from '../../../src/config/config.ts'
 import { Table } from '../../../src/linux/nftables/table.ts'
+import { publishedSource } from '../../../src/model/network/published-ports.ts'
 import { hostTable } from '../../../src/network/host-rules.ts'
 import { LocalApp } from '../../../src/network/local-app.ts'
+import { ClientSource } from '../../../src/ports/published/client-source.ts'
+import { startConnection } from '../../../src/ports/published/server-sockets.ts'
+import { closeSocket, Datagrams } from '../../../src/ports/published/sockets.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { until } from '../../until.ts'
 import { Namespace } from './namespace.ts'
@@ -128,4 +133,27 @@ test('a container keeps its peers without fnd, and forgets them at its adoption'
   add(b, second)
   add(a, third)
   await expectAccess(target, { refused: second, admitted: third })
+})
+
+test('a container without a default route responds to the clients of published ports', async () => {
+  const container = createContainer(2)
+  host.configure('link set lo up')
+  add(startNode().a, container)
+  const server = await container.enter(() =>
+    Bun.udpSocket({
+      hostname: container.address,
+      socket: { data: (socket, _, port, address) => void socket.send(address, port, address) },
+    }),
+  )
+  resources.defer(() => server.close())
+  const read = readConfig({}, { FND_DATA: '/nowhere', DOCKER_HOST: 'unix:///nowhere' })
+  if (!read.ok) throw new Error(read.errors.join())
+  const fd = host.enter(() => {
+    const source = new ClientSource(read.config).choose(container.address, []) ?? ''
+    return startConnection('udp', source, { host: container.address, port: server.port }) ?? -1
+  })
+  resources.defer(() => closeSocket(fd))
+  const datagrams = new Datagrams()
+  datagrams.send(fd, Buffer.from('who am I'))
+  expect(String(await until(() => datagrams.receive(fd), 'a response'))).toBe(publishedSource)
 })
