@@ -1,11 +1,12 @@
-/** Warns of values that the container of a service will not get. */
+/** Warns of values that the container of a service will not get, or refuses them. */
 
+import { FndError } from '../../base/errors.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import { asksForNoMemoryLimit, hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
 import { functionSettings } from '../../model/settings/function-settings.ts'
 import { readSettings } from '../../model/settings/setting.ts'
 import { notice } from '../../model/warnings/notices.ts'
-import type { Rule } from './rule.ts'
+import { enforce, forWrittenFns, isRollback, type Rule } from './rule.ts'
 
 /** Some images use the variable for something else, such as the port of their database. */
 export const replacedPort: Rule = ({ fns }) =>
@@ -32,3 +33,16 @@ export const memoryLimit: Rule = ({ fns }) =>
     const message = `warning: ${name} has no memory limit; to hold it to ${memoryMb} MiB, pass --limit-memory`
     return notice('setting-overridden', message)
   })
+
+/** Other settings of containers only get a warning elsewhere, but these are protections. */
+export const restrictsContainer: Rule = forWrittenFns(change =>
+  enforce(change.after, isRollback(change), () => {
+    const { wanted } = change.after
+    const settings = readSettings(functionSettings.service, wanted.annotations)
+    const isRestricted = settings.isReadOnly || settings.droppedCapabilities !== undefined
+    if (!isRestricted || imageServiceOf(wanted)) return
+    const field = settings.isReadOnly ? 'read_only' : 'cap_drop'
+    const message = `${wanted.name} is no web service in a container, so fnd cannot apply ${field} to it; remove the setting, or deploy it with a Dockerfile`
+    throw new FndError('invalid-field', { field: 'annotations', message })
+  }),
+)

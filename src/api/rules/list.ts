@@ -6,7 +6,7 @@ import type { Rules } from '../access/admin-request.ts'
 import { uniqueAliases } from './aliases.ts'
 import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
-import { memoryLimit, replacedPort } from './containers.ts'
+import { memoryLimit, replacedPort, restrictsContainer } from './containers.ts'
 import { databaseRestarts } from './database-restarts.ts'
 import type { FileReview } from './files.ts'
 import {
@@ -58,6 +58,7 @@ const rules: readonly Rule[] = [
   replacedPort,
   rolledBackPort,
   memoryLimit,
+  restrictsContainer,
 ]
 
 export function rulesWith(

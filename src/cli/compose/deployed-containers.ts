@@ -46,9 +46,17 @@ function keepsInit({ services }: Stack, stored: WireFn): boolean {
   return stated === undefined && settingOf(stored, rows.hasInit) === undefined
 }
 
-/** Notes restarts for keys that 0.7.0 ignored, since an unchanged file now changes its service. */
+/** Notes restarts for keys that a release ignored, since an unchanged file now changes its service. */
 function noteAppliedKeys({ reading }: Stack, { name, fields }: ProjectFn, stored: WireFn): void {
-  const keys = [rows.pidsLimit, rows.ulimits, rows.hasTerminal, rows.keepsStdinOpen]
+  const keys = [
+    rows.pidsLimit,
+    rows.ulimits,
+    rows.hasTerminal,
+    rows.keepsStdinOpen,
+    rows.isReadOnly,
+    rows.droppedCapabilities,
+    rows.tmpfsOptions,
+  ]
     .filter(row => fieldNameOf(row) in fields && settingOf(stored, row) === undefined)
     .map(fieldNameOf)
   if (keys.length > 0) reading.notes.add(`${name}: restarts to apply ${keys.join(', ')}`)

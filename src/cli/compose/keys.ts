@@ -102,7 +102,10 @@ const service = {
   ),
   'healthcheck.start_interval': ignored('fnd chooses the interval during a start'),
   'x-fnd': applied('holds [settings of the service](../topics/compose.md#settings-of-fnd)'),
-  'labels label_file annotations': noLabels,
+  labels: applied(
+    'a public service is refused if they hold an access rule for Traefik or Caddy. Others are ignored',
+  ),
+  'label_file annotations': noLabels,
   logging: ignored('the output goes to `fnd logs`'),
   'attach develop': ignored('they are for work at a terminal'),
   pull_refresh_after: ignored('only a deploy looks for a newer image'),
@@ -156,8 +159,10 @@ const mounts = {
   'volumes.volume.subpath': refused('a volume is mounted whole; use a volume for each part'),
   'volumes.image': refused('an image cannot be mounted; copy its files in a Dockerfile'),
   volumes_from: refused('name the volumes, and list them in both services'),
-  tmpfs: applied('mounts a directory in memory, without the options after its path'),
-  'volumes.tmpfs volumes.tmpfs.size volumes.tmpfs.mode': ignored('its files count as memory'),
+  tmpfs: applied('mounts a directory in memory, with the options after its path'),
+  'volumes.tmpfs volumes.tmpfs.size volumes.tmpfs.mode': applied(
+    'as in Compose. A size is rounded up to MiB',
+  ),
   'secrets secrets.source secrets.target configs configs.source configs.target': applied(
     'each is a read-only file',
   ),
@@ -179,9 +184,8 @@ const build = {
   'build.platforms': ignored("the image is built for the server's architecture"),
   'build.no_cache build.no_cache_filter': warned('to build every step, pass `--no-cache`'),
   'build.pull': warned('to update a base image, run `docker pull`'),
-  'build.network build.shm_size build.ulimits build.isolation': warned(
-    "the build has your daemon's defaults",
-  ),
+  'build.network': applied("the build has your daemon's network, so `none` is refused"),
+  'build.shm_size build.ulimits build.isolation': warned("the build has your daemon's defaults"),
   'build.additional_contexts build.ssh build.extra_hosts build.entitlements build.privileged':
     refused(prebuild),
 }
@@ -233,14 +237,11 @@ const privileges = {
   cap_add: applied(
     'it may name [those that every service has](../topics/containers.md#privileges). `IPC_LOCK`, `SYS_NICE`, `SYS_RESOURCE`, `NET_RAW`, `MKNOD`, `AUDIT_WRITE` and `SETFCAP` are left out with a warning, and others are refused',
   ),
-  cap_drop: warned("every service has the same capabilities, which are fewer than Docker's"),
-  security_opt: warned(
-    "every service has the daemon's default profiles, and cannot gain privileges",
-    'no-new-privileges',
-    'no-new-privileges:true',
-    'no-new-privileges=true',
+  cap_drop: applied('as in Compose: the service loses those that `cap_add` does not name'),
+  security_opt: applied(
+    "every service has `no-new-privileges` and the daemon's default profiles. An option that lifts them is left out with a warning, and another profile or label is refused",
   ),
-  read_only: warned('the container can write to its own files, which are discarded when it stops'),
+  read_only: applied('as in Compose: the container can write only to its mounts'),
   group_add: refused('name the group in `user`, or add the user to it in the image'),
 }
 

@@ -6,12 +6,17 @@ import type { FuncFile } from '../project/format.ts'
 import type { Project } from '../project/load.ts'
 import type { Stack } from './spec/stack.ts'
 
+const protections: readonly string[] = ['read_only', 'cap_drop', 'tmpfs_options']
+
 /**
  * Leaves out the settings that are newer than `version`, and adds a warning to the stack's notes. A
- * setting that `x-fnd` states is kept, so that the server refuses it.
+ * protection, or a setting that `x-fnd` states, is kept, so that the server refuses it.
  */
 export function withoutNewerSettings(stack: Stack, project: Project, version: number): Project {
-  const newer = allSettings.filter(({ since }) => since > version).map(fieldNameOf)
+  const newer = allSettings
+    .filter(({ since }) => since > version)
+    .map(fieldNameOf)
+    .filter(field => !protections.includes(field))
   const omitted = new Set<string>()
   const fns = project.fns.map(fn => {
     const isStated = (field: string) => stack.services.get(fn.name)?.get('x-fnd', field)

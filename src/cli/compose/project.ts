@@ -22,10 +22,11 @@ import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
 import { lifeFields } from './translate/life.ts'
 import { listedPortsOf, privateFields, proxyAdvice, publicFields } from './translate/ports.ts'
+import { privilegeFields, refuseAccessLabels } from './translate/privileges.ts'
 import { aliasesOf, dependenciesOf, isMeantToEnd, isPresumed } from './translate/relations.ts'
 import {
+  checkExtraHosts,
   checked,
-  checkHostAccess,
   defaultFields,
   type Fields,
   healthFields,
@@ -95,7 +96,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
   const { image, mounts } = decided
   if (!/^[\w.-]{1,63}$/.test(name))
     service.refuse('needs a name of up to 63 letters, digits, _, . and -')
-  checkHostAccess(service)
+  checkExtraHosts(service)
   const own = serviceExtension(service)
   const { config, secrets } = environmentOf(stack, service)
   const grants = grantsOf(stack, service)
@@ -115,6 +116,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     ...image.fields,
     ...processFields(service),
     ...containerFields(stack, service),
+    ...privilegeFields(service),
     ...healthFields(service),
     ...resources,
     limit_memory: own.memory !== undefined || resources.limit_memory,
@@ -124,6 +126,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
     volume_options: sortedOrNone(mounts.volumeOptions),
     volume_subfolders: sortedOrNone(mounts.subfolders) as Fields['volume_subfolders'],
     tmpfs: [...new Set(mounts.tmpfs)].sort().join(),
+    tmpfs_options: sortedOrNone(mounts.tmpfsOptions),
     files: files.length > 0 ? files : undefined,
     secret_files: Object.keys(grants.secretFiles).length > 0 ? grants.secretFiles : undefined,
     expects: { config: grants.external.map(one => ({ name: one, required: true })) },
@@ -141,6 +144,7 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
       [listedPortsKey]: runsOnce ? '' : listedPortsOf(service),
     },
   }
+  if (fields.port !== undefined && !fields.private) refuseAccessLabels(service)
   const set = Object.entries(fields).filter(([, value]) => value !== undefined && value !== '')
   return {
     ...image,

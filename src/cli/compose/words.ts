@@ -12,6 +12,7 @@ const fieldsByKey = {
   command: 'start cmd args',
   entrypoint: 'entrypoint service_entrypoint entrypoint_args',
   volumes: 'volumes named_volumes volume_options volume_subfolders files',
+  tmpfs: 'tmpfs_options',
   secrets: 'secret_files',
   depends_on: 'depends_on ignore_health_of',
 }
@@ -25,7 +26,7 @@ const preferredKeys: Readonly<Record<string, string>> = {
   pull: 'pull_policy',
   update_order: 'deploy.update_config.order',
   ...Object.fromEntries(
-    'cpus init user working_dir stop_signal tmpfs pids_limit ulimits tty stdin_open'
+    'cpus init user working_dir stop_signal tmpfs pids_limit ulimits tty stdin_open read_only cap_drop'
       .split(' ')
       .map(one => [one, one]),
   ),

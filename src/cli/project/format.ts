@@ -160,6 +160,8 @@ const func = {
   volumes: joined(settings.volumes),
   named_volumes: joined(settings.named_volumes),
   tmpfs: orIgnored(joined(settings.tmpfs)),
+  tmpfs_options: map(text),
+  cap_drop: joined(settings.cap_drop),
   aliases: orIgnored(joined(settings.aliases)),
   depends_on: orIgnored(joined(settings.depends_on)),
   ignore_health_of: joined(settings.ignore_health_of),

@@ -21,6 +21,7 @@ export const structuredSettings = [
   functionSettings.service.fileModes,
   functionSettings.volume.mountOptions,
   functionSettings.volume.subfolders,
+  functionSettings.service.tmpfsOptions,
   args,
   entrypointArgs,
   healthCommand,

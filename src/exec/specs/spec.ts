@@ -157,6 +157,9 @@ const laterSettings = [
   'fileModes',
   'secretFiles',
   'opensAnyPort',
+  'tmpfsOptions',
+  'isReadOnly',
+  'droppedCapabilities',
 ] as const
 
 /** Lists each field, so that a new setting does not restart every database at an upgrade. */

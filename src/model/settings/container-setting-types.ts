@@ -70,6 +70,27 @@ export const mountTargets = listOf('path', 'absolute paths', path =>
   isMountTarget(path) ? path : undefined,
 )
 
+/** The kernel has further options, but some of them would mount something else than memory. */
+export function isTmpfsOption(text: string): boolean {
+  return (
+    /^(?:r[ow]|defaults|(?:no)?(?:exec|suid|dev|(?:dir|rel|strict)?atime))$/.test(text) ||
+    /^(?:(?:size|nr_inodes|nr_blocks)=\d+[kmgt%]?|mode=0?[0-7]{1,4}|[ug]id=\d+)$/i.test(text)
+  )
+}
+
+export const tmpfsOptionMap = structure<Readonly<Record<string, string>>>(
+  'a map of absolute paths to options such as noexec,size=64m',
+  value =>
+    value instanceof Object &&
+    !Array.isArray(value) &&
+    Object.entries(value).every(
+      ([path, options]) =>
+        isMountTarget(path) &&
+        typeof options === 'string' &&
+        options.split(',').every(isTmpfsOption),
+    ),
+)
+
 export const serviceNames = listOf('service', 'names of services', name =>
   /^[\w.~$&+:=@-]{1,255}$/.test(name) ? name : undefined,
 )

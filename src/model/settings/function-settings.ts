@@ -7,10 +7,11 @@
 
 import { access, responses, route } from './sections/http.ts'
 import { instance, limits } from './sections/instance.ts'
+import { processes } from './sections/processes.ts'
 import { published } from './sections/published.ts'
 import { queue } from './sections/queue.ts'
 import { replicas } from './sections/replicas.ts'
-import { processes, service } from './sections/service.ts'
+import { service } from './sections/service.ts'
 import { volume } from './sections/volume.ts'
 import {
   annotationKeyOf,

@@ -12,6 +12,8 @@ const places = {
   rate_limit_by: 'in a function',
   network: 'in a function',
   exclude: 'in a function',
+  read_only: 'in a service, or in an entry of its files',
+  cap_drop: 'in a service',
   methods: 'in a trigger',
   memory_quota: 'at the top of app.yaml',
   isolated: 'at the top of app.yaml',

@@ -89,6 +89,7 @@ export const longSettings = [
     annotationKeyOf,
   ),
   ...[service.ulimits, service.unsetVariables, volume.subfolders].map(annotationKeyOf),
+  ...[service.tmpfsOptions, service.droppedCapabilities].map(annotationKeyOf),
   hostSetting,
   allowFromSetting,
   publishSetting,

@@ -58,7 +58,7 @@ services:
   test('spare values that ask for nothing, and ignored keys warn only if they matter', () => {
     const quiet = 'privileged: false, devices: [], network_mode: bridge, labels: [a=b], x-other: 1'
     expect(withWeb(quiet)).toMatchObject({ refusals: [], notes: '' })
-    expect(withWeb('read_only: true').notes).toContain('services.web.read_only is ignored')
+    expect(withWeb('cpu_shares: 512').notes).toContain('services.web.cpu_shares is ignored')
   })
 
   test('end files that would grow without bounds', () => {

@@ -52,6 +52,30 @@ test('a container has the names, variables and limits of its file', async () => 
   expect(await reader.run('fnd logs shape/named')).toContain('pids_limit is lowered to 16384')
 })
 
+test('read_only and cap_drop hold in the service, in fnd enter and in fnd exec', async () => {
+  const reader = newReader()
+  const hardened = { read_only: true, cap_drop: ['ALL'], tmpfs: ['/tmp', '/run:exec,size=1m'] }
+  const services = {
+    web: box(serve, { ...hardened, ports: [80], volumes: ['data:/data'], secrets: ['key'] }),
+    other: box(serve, { cap_drop: ['ALL'], cap_add: ['CHOWN', 'KILL'] }),
+  }
+  const top = { name: 'hard', volumes: { data: null }, secrets: { key: { file: 'key.txt' } } }
+  reader.write({ 'key.txt': 'sesame', 'compose.yaml': JSON.stringify({ ...top, services }) })
+  await reader.run('fnd deploy compose.yaml')
+  const report = [
+    'for dir in /www /tmp /data; do touch $dir/a 2>&- && echo writes $dir; done',
+    'grep -E " /(tmp|run) " /proc/mounts | grep noexec | cut -d" " -f2',
+    'grep -h CapBnd /proc/self/status /proc/1/status | uniq',
+    'wget -qO /dev/null http://other && cat /run/secrets/key',
+  ].join('; ')
+  for (const command of ['enter', 'exec']) {
+    expect(await reader.run(`fnd ${command} hard/web -- sh -c '${report}'`)).toBe(
+      'writes /tmp\nwrites /data\n/tmp\nCapBnd:\t0000000000000000\nsesame',
+    )
+  }
+  expect(await reader.run('fnd enter hard/other -- grep CapEff /proc/1/status')).toEndWith('0021')
+})
+
 test.each([
   ['loud', box('while :; do sleep 9 & done', { pids_limit: 30 }), /hint: .*limit of 30 processes/],
   [

@@ -9,6 +9,7 @@ import type { FileField, FuncFile } from '../../project/format.ts'
 import { targetOf } from '../spec/long-forms.ts'
 import type { Stack } from '../spec/stack.ts'
 import type { Value } from '../spec/value.ts'
+import { hasReadOnlyRoot } from '../translate/privileges.ts'
 import { checkTarget } from '../translate/settings.ts'
 import { declaredName, definitionOf } from '../translate/variables.ts'
 import { folderModeOf } from './modes.ts'
@@ -17,6 +18,7 @@ import { type MountPlan, overlaps, planMounts } from './plan.ts'
 import { Sharing, type StoredApart } from './sharing.ts'
 import { type Mount, type MountHistory, sourcesOf } from './sources.ts'
 import { subfoldersOf } from './subfolders.ts'
+import { longTmpfsOptions, shortTmpfsOptions } from './tmpfs.ts'
 import { anonymousVolumeName, hashOf, separateVolumeName } from './volume-names.ts'
 
 export interface ServiceMounts {
@@ -28,6 +30,8 @@ export interface ServiceMounts {
   readonly subfolders: Record<string, Subfolders[string]>
   readonly files: FileField[]
   readonly tmpfs: string[]
+  /** By mount point. */
+  readonly tmpfsOptions: Record<string, string>
   /** Short hashes of the uploaded paths, which fit into an annotation. */
   readonly uploads: string[]
 }
@@ -49,16 +53,19 @@ export function mountsOf(stack: Stack, history: MountHistory): Map<string, Servi
       subfolders: {},
       files: [],
       tmpfs: [],
+      tmpfsOptions: {},
       uploads: [],
     }
     all.set(name, result)
-    for (const item of service.itemsOf('tmpfs'))
-      addTmpfs(result, item, posix.resolve('/', item.text().replace(/:.*/, '')))
+    for (const item of service.itemsOf('tmpfs')) {
+      const target = posix.resolve('/', item.text().replace(/:.*/, ''))
+      addTmpfs(result, service, { item, target }, shortTmpfsOptions(item))
+    }
     for (const item of service.itemsOf('volumes')) {
       const [type, target] = [item.textOf('type'), targetOf('volumes', item)]
       const isReadOnly = item.get('read_only')?.flag() ?? false
       const mount = { service: name, item, target, isReadOnly }
-      if (type === 'tmpfs') addTmpfs(result, item, target)
+      if (type === 'tmpfs') addTmpfs(result, service, mount, longTmpfsOptions(item))
       else if (type === 'volume') addDeclaredVolume(stack, result, mount)
       else if (type === 'bind' && item.textOf('source')) binds.push(mount)
       else item.refuse('needs the type volume or tmpfs, or the type bind with a source')
@@ -68,9 +75,18 @@ export function mountsOf(stack: Stack, history: MountHistory): Map<string, Servi
   return all
 }
 
-function addTmpfs({ tmpfs }: ServiceMounts, item: Value, target: string): void {
-  // Every container already has `/dev/shm`.
-  if (target !== '/dev/shm' && checkTarget(item, target)) tmpfs.push(target)
+function addTmpfs(
+  { tmpfs, tmpfsOptions }: ServiceMounts,
+  service: Value,
+  { item, target }: Pick<Mount, 'item' | 'target'>,
+  options: readonly string[],
+): void {
+  // Every container already has a writable `/dev/shm`.
+  if ((target === '/dev/shm' && !options.includes('ro')) || !checkTarget(item, target)) return
+  tmpfs.push(target)
+  if (options.length > 0) tmpfsOptions[target] = options.join()
+  // fnd's default allows programs there, which Docker's does not, and which would undo `read_only`.
+  else if (hasReadOnlyRoot(service)) tmpfsOptions[target] = 'noexec'
 }
 
 function addDeclaredVolume(stack: Stack, { volumes }: ServiceMounts, mount: Mount): void {

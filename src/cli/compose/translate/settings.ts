@@ -132,22 +132,8 @@ function testOf(test: Value): string[] {
   return []
 }
 
-const granted =
-  /^(?:CHOWN|DAC_OVERRIDE|FOWNER|FSETID|KILL|NET_BIND_SERVICE|SET[GU]ID|SETPCAP|SYS_CHROOT)$/
-/**
- * Capabilities that servers request to tune themselves, or to restore Docker's defaults, but can
- * run without.
- */
-const dispensable = /^(?:IPC_LOCK|SYS_NICE|SYS_RESOURCE|NET_RAW|MKNOD|AUDIT_WRITE|SETFCAP)$/
-
-/** Checks `cap_add` and `extra_hosts`, whose verdict depends on each of their entries. */
-export function checkHostAccess(service: Value): void {
-  for (const item of service.itemsOf('cap_add')) {
-    const name = item.text().toUpperCase().replace(/^CAP_/, '')
-    if (dispensable.test(name)) item.warn(`is ignored: no service gets ${name}`)
-    else if (!granted.test(name))
-      item.refuse(`is refused: no service gets ${name}; remove it, or run this service outside fnd`)
-  }
+/** The verdict on `extra_hosts` depends on each of its entries. */
+export function checkExtraHosts(service: Value): void {
   for (const item of service.get('extra_hosts')?.entries().values() ?? []) {
     if (item.content === 'host-gateway') item.warn('is ignored: the host has no name in an app')
     else item.refuse('is refused: fnd writes /etc/hosts; use the address itself, or a name in DNS')

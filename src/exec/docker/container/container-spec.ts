@@ -8,6 +8,7 @@ import type { ContainerCreateOptions, HostConfig } from 'dockerode'
 import type { DockerConfig } from '../../../config/docker.ts'
 import { servicePidsFactor } from '../../../config/service-limits.ts'
 import type { FilePermissions } from '../../../model/images/file-modes.ts'
+import { keptCapabilities } from '../../../model/services/capabilities.ts'
 import { hostNameOf } from '../../../model/services/stateful.ts'
 import type { FnSpec, StartSpec } from '../../driver.ts'
 import { cpuPeriodUs, cpuQuotaUs } from '../../host/cpu-quota.ts'
@@ -86,19 +87,6 @@ export interface ServicePlan {
   /** Set for a one-off command. */
   readonly input: 'pipe' | 'terminal' | undefined
 }
-
-/** The capabilities that entry points need to prepare files, change user and signal that user. */
-const serviceCapabilities = [
-  'CHOWN',
-  'DAC_OVERRIDE',
-  'FOWNER',
-  'FSETID',
-  'KILL',
-  'SETGID',
-  'SETUID',
-  'SETPCAP',
-  'SYS_CHROOT',
-]
 
 const mib = 1024 * 1024
 const dockerShmMb = 64
@@ -214,15 +202,16 @@ function serviceHostConfig(
   { spec, config, limits }: ContainerPlan,
   service: ServicePlan,
 ): HostConfig {
+  const { isReadOnly = false, tmpfs = [], tmpfsOptions, droppedCapabilities } = spec.service ?? {}
+  const capabilities = keptCapabilities(droppedCapabilities)
   return {
     Init: service.needsInit,
-    ReadonlyRootfs: false,
-    Tmpfs: Object.fromEntries((spec.service?.tmpfs ?? []).map(path => [path, 'exec,mode=1777'])),
+    ReadonlyRootfs: isReadOnly,
+    Tmpfs: Object.fromEntries(tmpfs.map(path => [path, tmpfsOptions?.[path] ?? 'exec,mode=1777'])),
     // Files in /dev/shm count towards the memory limit, so no second limit is needed.
     ShmSize: Math.max(dockerShmMb, spec.memoryMb) * mib,
     CapDrop: ['ALL'],
-    // A program with this file capability, such as Caddy, cannot be executed without it.
-    CapAdd: ['NET_BIND_SERVICE', ...(config.isRootForbidden ? [] : serviceCapabilities)],
+    CapAdd: capabilities.filter(one => !config.isRootForbidden || one === 'NET_BIND_SERVICE'),
     SecurityOpt: ['no-new-privileges'],
     // `withServiceLimits` replaces this value, but it is in the hash that decides on an adoption.
     PidsLimit: limits.pidsMax * servicePidsFactor,

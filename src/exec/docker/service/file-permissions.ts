@@ -1,6 +1,7 @@
 /** Finds out from an image who must own the files that are mounted in its container. */
 
 import { type FilePermissions, type Ids, permissionsOf } from '../../../model/images/file-modes.ts'
+import { keptCapabilities } from '../../../model/services/capabilities.ts'
 import type { FnSpec } from '../../driver.ts'
 import type { ImageInfo } from '../images/images.ts'
 import type { ImageFiles } from './image-files.ts'
@@ -15,7 +16,9 @@ export async function readFilePermissions(
   // Without root, fnd cannot give a private file to another user than its own.
   const canApply = process.geteuid?.() === 0 || runsAsOwnUser(spec)
   if (modes === undefined || !canApply) return { user, permissions: [] }
-  const dataOwner = user.uid === 0 ? await findDataOwner(spec, image, files) : undefined
+  const canChangeUser =
+    user.uid === 0 && keptCapabilities(spec.service?.droppedCapabilities).includes('SETUID')
+  const dataOwner = canChangeUser ? await findDataOwner(spec, image, files) : undefined
   return { user, permissions: permissionsOf(modes, { user, dataOwner }) }
 }
 

@@ -1,7 +1,8 @@
-/** The settings of web services and their processes. Pure. */
+/** The settings of web services. Pure. */
 
 import { fileModeMap } from '../../images/file-modes.ts'
 import { imageVolumeMap } from '../../named-volumes/layout.ts'
+import { capabilityList } from '../../services/capabilities.ts'
 import { ulimitList } from '../../services/ulimits.ts'
 import {
   argumentList,
@@ -9,6 +10,7 @@ import {
   mountTargets,
   secretFileMap,
   serviceNames,
+  tmpfsOptionMap,
 } from '../container-setting-types.ts'
 import {
   annotationKeyOf,
@@ -24,7 +26,6 @@ import {
   integer,
   mebibytes,
   oneOf,
-  processCounts,
   seconds,
   string,
   tcpPorts,
@@ -259,6 +260,36 @@ export const service = {
     restarts: true,
     ignoredWhen: isNotImageService,
   },
+  tmpfsOptions: {
+    name: 'tmpfs-options',
+    since: 13,
+    type: tmpfsOptionMap,
+    defaultText: 'exec,mode=1777',
+    help: 'mount options for the paths in tmpfs, as in Docker',
+    note: 'In YAML, it is the map `tmpfs_options`.',
+    restarts: true,
+    isAnnotationOnly: true,
+    ignoredWhen: isNotImageService,
+  },
+  isReadOnly: {
+    name: 'read-only',
+    since: 13,
+    type: boolean,
+    default: false,
+    help: "let a service's containers write only to their mounts",
+    note: 'See [Privileges](../topics/containers.md#privileges).',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
+  droppedCapabilities: {
+    name: 'cap-drop',
+    since: 13,
+    type: capabilityList,
+    help: "take this capability, or ALL, from a service's containers",
+    note: 'See [Privileges](../topics/containers.md#privileges). In YAML, it is a list.',
+    restarts: true,
+    ignoredWhen: isNotImageService,
+  },
   files: {
     name: 'files',
     since: 10,
@@ -415,38 +446,6 @@ export const service = {
   },
 } as const satisfies Section
 
-export const processes = {
-  counts: {
-    name: 'processes',
-    since: 6,
-    type: processCounts,
-    defaultText: '1 of each type',
-    help: "how many processes of a Procfile's other types run in the cluster",
-    note: '`fnd fns scale` changes single counts. In YAML, it can be a map.',
-    restarts: false,
-    ignoredWhen: lacksProcessType,
-  },
-  stoppedMs: {
-    name: 'stopped-at',
-    since: 8,
-    type: integer(0, 9_999_999_999_999),
-    defaultText: 'not stopped',
-    help: 'when the function was stopped, in milliseconds since 1970',
-    note: '`fnd stop` sets it. `--prune` keeps it, and `fnd export` omits it.',
-    restarts: false,
-    isAnnotationOnly: true,
-  },
-  releaseTimeoutS: {
-    name: 'release-timeout',
-    since: 6,
-    type: seconds(1, 86_400),
-    default: 600,
-    help: "time limit of a Procfile's release command, in seconds or with a unit",
-    restarts: false,
-    ignoredWhen: isNotService,
-  },
-} as const satisfies Section
-
 export function isNotImage({ kind }: FnFacts): Reason {
   return kind !== 'image' && 'it applies only to images'
 }
@@ -489,12 +488,4 @@ function lacksAnyPort(facts: FnFacts): Reason {
 function hasNoDirectory(facts: FnFacts): Reason {
   if (!isNotService(facts) || facts.kind === 'directory') return false
   return 'it applies only to web services, and to programs that are deployed with their directory'
-}
-
-function lacksProcessType(facts: FnFacts): Reason {
-  const { counts = [] } = readSettings(processes, facts.annotations)
-  const { commands = {} } = readSettings(service, facts.annotations)
-  const types = facts.kind === 'image' ? Object.keys(commands) : facts.processTypes
-  const [type] = [...counts].find(([one, count]) => count > 0 && !types.includes(one)) ?? []
-  return isNotService(facts) || (type && `the Procfile has no type ${type}`)
 }

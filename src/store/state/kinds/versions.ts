@@ -110,6 +110,10 @@ const versionedAnnotations: ReadonlySet<string> = new Set([
   'fnd.io/tty',
   'fnd.io/ulimits',
   'fnd.io/unset-variables',
+  // No command before version 13 has these.
+  'fnd.io/cap-drop',
+  'fnd.io/read-only',
+  'fnd.io/tmpfs-options',
 ])
 
 const since = 4
