@@ -22,6 +22,8 @@ export interface ContainerNetwork {
   readonly hostName?: string | undefined
   /** Where fnd can write the container's /etc/hosts. */
   readonly hostsFile: string | undefined
+  /** Where fnd can read the container's /etc/resolv.conf. */
+  readonly resolverFile?: string | undefined
   /** The sockets that `run` creates synchronously belong to this network. */
   enter<T>(run: () => T): T
 }

@@ -1,18 +1,41 @@
-/** Changes the routes of the calling thread's network namespace. */
+/** Reads and changes the IPv4 routes of a network namespace. */
 import { closeSync } from 'node:fs'
+import type { Subnet } from '../base/parse/subnet.ts'
 import * as kernel from './constants.ts'
 import { encodeRequest, openNetlink, request } from './netlink.ts'
 import { encodeAttributes } from './nftables/attributes.ts'
 import { addressBytes, wordBytes } from './nftables/messages.ts'
+import { readOrEmpty } from './own-cgroups.ts'
 
-export interface Subnet {
-  readonly address: string
-  readonly prefixLength: number
+export interface Route extends Subnet {
+  /** Whether the namespace itself receives the packets. */
+  readonly isLocal: boolean
+}
+
+/** Returns the routes of all tables in the namespace of a process, or none if that has exited. */
+export function readRoutes(pid: number | 'thread-self'): Route[] {
+  // Each address is followed by one line for each route to it, such as `/8 host LOCAL`.
+  const leaves = readOrEmpty(`/proc/${pid}/net/fib_trie`).matchAll(/\|-- (\S+)((?:\s+\/.*)+)/g)
+  return [...leaves].flatMap(([, address = '', lines = '']) =>
+    Array.from(lines.matchAll(/\/(\d+) \S+ (\S+)/g), ([, length, type]) => ({
+      address,
+      prefixLength: Number(length),
+      isLocal: type === 'LOCAL',
+    })),
+  )
+}
+
+/** Returns the ranges that a namespace keeps to itself, such as loopback and `setLocalRoute`'s. */
+export function readLocalRanges(pid: number | 'thread-self'): Subnet[] {
+  return readRoutes(pid).filter(
+    one => one.isLocal && one.prefixLength >= 8 && one.prefixLength < 32,
+  )
 }
 
 /**
- * Does `ip route replace local DESTINATION dev lo src SOURCE`. The namespace then receives the
- * packets to these addresses itself, although no interface has them. Throws `SyscallError`.
+ * Does `ip route replace local DESTINATION dev lo src SOURCE`. The calling thread's namespace
+ * then receives the packets to these addresses itself, although no interface has them. Throws
+ * `SyscallError`.
  */
 export function setLocalRoute(destination: Subnet, source: string): void {
   const body = Buffer.concat([

@@ -31,6 +31,7 @@ import { type AppView, LocalApp, type LocalAppDeps } from './local-app.ts'
 import type { NamedPort, PortListener } from './named-ports.ts'
 import { refusalOf } from './open-table.ts'
 import { ServiceNames } from './service-names.ts'
+import { readSurroundings } from './surroundings.ts'
 import { hostResolver, TakenNames } from './taken-names.ts'
 
 export interface AppNetworksDeps extends FirewallDeps {
@@ -150,7 +151,7 @@ export class AppNetworks implements Disposable {
       const added = resources.use(this.#appOf(spec)?.addContainer(network, role))
       if (added?.whyNoNames) resources.use(this.firewall.addContainerGap('names', added.whyNoNames))
       else if (added !== undefined)
-        resources.use(this.direct.addContainer(spec, network, added.usesSiblingNetwork))
+        resources.use(this.direct.addContainer(spec, network, added.names))
     } catch (cause) {
       resources.use(this.firewall.addContainerGap('containers', refusalOf(cause)))
     }
@@ -176,6 +177,11 @@ export class AppNetworks implements Disposable {
         if (isOpen) this.direct.addPort(appId, target)
         return isOpen
       },
+      surroundings: () =>
+        readSurroundings(
+          cluster.store.state.nodes().map(({ peerAddress }) => peerAddress),
+          this.#deps.exec.docker.engine.lastFacts?.addressPools ?? [],
+        ),
       onEmpty: () => this.#updateSoon([appId]),
       onFailure: () => this.#retryLater(),
     }

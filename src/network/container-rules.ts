@@ -1,3 +1,4 @@
+import { maskOf, type Subnet } from '../base/parse/subnet.ts'
 import { LOOPBACK_IFINDEX } from '../linux/constants.ts'
 import * as nft from '../linux/nftables/constants.ts'
 import {
@@ -16,6 +17,7 @@ import {
   hasBits,
   isIn,
   jump,
+  lacksBits,
   type Rule,
   refuseDatagram,
   resetConnection,
@@ -23,7 +25,7 @@ import {
   targets,
 } from '../linux/nftables/rules.ts'
 import { publishedSource } from '../model/network/published-ports.ts'
-import { loopbackFirstByte, siblingFirstByte } from './name-address.ts'
+import { loopbackFirstByte } from './name-address.ts'
 import {
   earlyOutput,
   isFromOutside,
@@ -50,8 +52,6 @@ export type ContainerSet = keyof typeof containerSets
 const { destination, destinationPort, source, sourcePort } = fields
 const newConnectionBit = 0x08
 const loopbackByte = Uint8Array.of(loopbackFirstByte)
-const siblingByte = Uint8Array.of(siblingFirstByte)
-const goesToSibling = equals(fields.destinationFirstByte, siblingByte)
 
 /**
  * Clients ask Docker's DNS server at `port`. fnd listens on `listenerPort`, which no protocol has,
@@ -82,8 +82,13 @@ function resolverRules(redirect: Redirect): RedirectRules {
 }
 
 /** Packets without the address of a name need not pay for the lookups in the sets. */
-function skipUnlessName(firstByte: Field): Rule {
-  return [isIpv4, differs(firstByte, loopbackByte), differs(firstByte, siblingByte), accept]
+function skipUnlessName(firstByte: Field, address: Field, siblings: Subnet | undefined): Rule {
+  const isNoSibling = siblings ? lacksBits(address, ...bitsOf(siblings)) : []
+  return [isIpv4, differs(firstByte, loopbackByte), isNoSibling, accept]
+}
+
+function bitsOf(subnet: Subnet): [value: Uint8Array, mask: Uint8Array] {
+  return [addressBytes(subnet.address), addressBytes(maskOf(subnet))]
 }
 
 export interface ContainerRules {
@@ -91,23 +96,27 @@ export interface ContainerRules {
   readonly host: string | undefined
   readonly foreignTtl: number
   readonly hasResolver: boolean
+  /** The subnet of the other services' names, unless those are on loopback. */
+  readonly siblings?: Subnet | undefined
 }
 
 export function containerTable(
-  { host, foreignTtl, hasResolver }: ContainerRules,
+  { host, foreignTtl, hasResolver, siblings }: ContainerRules,
   redirect: Redirect,
 ): TableDefinition<ContainerSet> {
   const names = redirectRules(redirect)
   const resolver = resolverRules(hasResolver ? redirect : 'none')
+  const forSiblings = (...rest: Rule): Rule[] =>
+    siblings ? [[isIpv4, hasBits(destination, ...bitsOf(siblings)), ...rest]] : []
   const requests = [
-    skipUnlessName(fields.destinationFirstByte),
+    skipUnlessName(fields.destinationFirstByte, destination, siblings),
     ...names.requests,
     // The container's own servers would respond at the addresses that no name has.
-    [isIpv4, isSyn, goesToSibling, resetConnection],
+    ...forSiblings(isSyn, resetConnection),
     ...resolver.requests,
   ]
   const responses = [
-    skipUnlessName(fields.sourceFirstByte),
+    skipUnlessName(fields.sourceFirstByte, source, siblings),
     ...names.responses,
     ...resolver.responses,
   ]
@@ -123,7 +132,7 @@ export function containerTable(
     input: {
       hook: { number: nft.NF_INET_LOCAL_IN, priority: 0 },
       rules: [
-        [isIpv4, goesToSibling, jump('to_sibling')],
+        ...forSiblings(jump('to_sibling')),
         [isSyn, jump('check_sender')],
         [isUdp, hasBits(fields.connectionState, wordBytes(newConnectionBit)), jump('check_sender')],
       ],

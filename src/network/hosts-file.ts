@@ -8,6 +8,7 @@ import {
   readSync,
   writeFileSync,
 } from 'node:fs'
+import { basename } from 'node:path'
 import { FndError } from '../base/errors.ts'
 
 const mark = ' # fnd'
@@ -58,12 +59,12 @@ export function writeHostsFile(path: string, text: string): void {
 }
 
 /** Throws `FndError` or a system error. */
-export function readContainerHosts(path: string): string {
+export function readContainerFile(path: string): string {
   using opened = new DisposableStack()
   const bytes = Buffer.allocUnsafe(containerBytesMax)
   const length = readSync(opened.adopt(openSync(path, 'r'), closeSync), bytes)
   if (length === containerBytesMax) {
-    const detail = `the /etc/hosts of a container has over ${containerBytesMax / 1024} KiB`
+    const detail = `the /etc/${basename(path)} of a container has over ${containerBytesMax / 1024} KiB`
     throw new FndError('private-port-unavailable', { detail })
   }
   return bytes.toString('utf8', 0, length)
@@ -71,7 +72,7 @@ export function readContainerHosts(path: string): string {
 
 /** Throws `FndError` or a system error. */
 export function updateContainerHosts(path: string, addresses: ReadonlyMap<string, string>): void {
-  const before = readContainerHosts(path)
+  const before = readContainerFile(path)
   const after = withNames(before, addresses)
   if (after !== before) writeHostsFile(path, after)
 }

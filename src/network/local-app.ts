@@ -10,6 +10,7 @@ import { type ContainerSet, containerTable } from './container-rules.ts'
 import { routePublishedClients, sourceAddressFor } from './host-routes.ts'
 import { type HostSet, labelOf } from './host-rules.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
+import type { Surroundings } from './name-address.ts'
 import { type NamedPort, NamedPorts, type NamedPortsDeps, type ServiceName } from './named-ports.ts'
 import { type OpenedTable, openTable } from './open-table.ts'
 import { openResolver } from './resolver.ts'
@@ -22,6 +23,7 @@ export interface LocalAppDeps extends Pick<NamedPortsDeps, 'clock' | 'isOpen'> {
   readonly foreignTtl: number
   /** The path of the hosts file for the app's processes. */
   readonly hostsFile: string
+  readonly surroundings: () => Surroundings
   readonly onEmpty: () => void
   readonly onFailure: () => void
 }
@@ -48,7 +50,7 @@ interface LocalContainer {
 
 export type AddedContainer = Disposable &
   Pick<OpenedTable<string>, 'whyNoNames'> &
-  Pick<ContainerNames, 'usesSiblingNetwork'>
+  Pick<LocalContainer, 'names'>
 
 export class LocalApp implements Disposable {
   /** Why service names do not work for some of the app's instances. The next update tries again. */
@@ -115,9 +117,10 @@ export class LocalApp implements Disposable {
     const host = address && sourceAddressFor(address)
     if (host) network.enter(() => routePublishedClients(host))
     const hasResolver = role.opensAnyPort === true
-    const names = new ContainerNames(network, role, this.#view.names)
+    const names = new ContainerNames(network, role, this.#view.names, this.#deps.surroundings)
+    const rules = { host, foreignTtl, hasResolver, siblings: names.subnet }
     const { table, whyNoNames } = network.enter(() =>
-      openTable(redirect => containerTable({ host, foreignTtl, hasResolver }, redirect)),
+      openTable(redirect => containerTable(rules, redirect)),
     )
     const ports = this.#namedPortsIn(table, run => network.enter(run), role.fnId)
     const container: LocalContainer = { network, table, ports, names }
@@ -140,8 +143,7 @@ export class LocalApp implements Disposable {
       container.resolver = network.enter(() =>
         openResolver(name => names.addressesOf(this.#view.names).get(name)),
       )
-    const { usesSiblingNetwork } = names
-    return Object.assign(resources.move(), { whyNoNames, usesSiblingNetwork })
+    return Object.assign(resources.move(), { whyNoNames, names })
   }
 
   [Symbol.dispose](): void {

@@ -36,8 +36,16 @@ function triesDirectPath(workerSettings: object): boolean {
     throw new SyscallError('setns', -constants.errno.EPERM)
   }
   const server = { fnId: 'db', purpose: 'instance', volume: {}, service: { tcpPorts: [5432] } }
-  paths.addContainer({ appId: app.id, ...server } as never, { address: host, enter } as never, true)
-  paths.addContainer({ appId: app.id } as never, { address: '127.0.0.2', enter } as never, true)
+  paths.addContainer(
+    { appId: app.id, ...server } as never,
+    { address: host, enter } as never,
+    {} as never,
+  )
+  paths.addContainer(
+    { appId: app.id } as never,
+    { address: '127.0.0.2', enter } as never,
+    {} as never,
+  )
   paths.update(app.id)
   return isEntered
 }

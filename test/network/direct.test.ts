@@ -87,7 +87,7 @@ test("a server's direct connections are those that it has accepted from a client
 test("a client's orphans are neither relayed, nor waiting, nor known to a server", () => {
   const served = socket('10.0.0.2:40000', '127.1.1.1:5432')
   const orphans = [
-    socket('10.0.0.2:40001', '247.1.1.1:5432'),
+    socket('10.0.0.2:40001', '10.251.248.1:5432'),
     socket('10.0.0.2:40002', '127.1.1.1:5432', TCP_FIN_WAIT2),
   ]
   const others = [
@@ -96,9 +96,11 @@ test("a client's orphans are neither relayed, nor waiting, nor known to a server
     socket('10.0.0.2:40003', '127.1.1.1:5432', synSent),
     socket('10.0.0.2:40004', '127.1.1.1:5432', closeWait),
     socket('10.0.0.2:40005', '192.0.2.1:443'),
+    socket('10.0.0.2:40007', '10.251.252.1:443'),
     socket('127.0.0.1:40006', '127.1.1.1:5432'),
   ]
-  const direct = directSocketsOf([served, ...orphans, ...others], '10.0.0.2')
+  const siblings = { address: '10.251.248.0', prefixLength: 22 }
+  const direct = directSocketsOf([served, ...orphans, ...others], '10.0.0.2', siblings)
   expect(direct).toEqual([served, ...orphans])
   expect(withoutPeerIn(direct, [socket('10.0.0.3:5432', '10.0.0.2:40000')])).toEqual(orphans)
 })

@@ -107,7 +107,6 @@ test.each<[string, Record<string, string>, boolean]>([
   ['a new container', {}, false],
   ['one of an earlier release', { db: '127.1.1.1', web: '172.17.0.2' }, true],
   ['one that knows only its own name', { web: '127.2.2.2' }, false],
-  ['one whose alias has passed to another service', { db: '247.1.1.1', old: '127.3.3.3' }, false],
 ])('whether the other services keep loopback addresses in %s', (_, given, keeps) => {
   expect(hasLoopbackSiblings(new Map(Object.entries(given)), ['web'])).toBe(keeps)
 })

@@ -30,6 +30,7 @@ function openApp(dir: string) {
     hostsFile: join(dir, 'hosts'),
     listen: () => expect.unreachable(),
     isOpen: () => expect.unreachable(),
+    surroundings: () => ({ used: [], pools: [] }),
     onEmpty: () => undefined,
     onFailure: mock(),
   }

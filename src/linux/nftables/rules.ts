@@ -125,7 +125,16 @@ export function differs(field: Field, value: Uint8Array): Statement {
 
 /** Compares only the bits that are in `mask`. */
 export function hasBits(field: Field, value: Uint8Array, mask: Uint8Array = value): Statement {
-  const masked = expression(
+  return [field(first), masked(mask), compare(nft.NFT_CMP_EQ, value)]
+}
+
+/** The opposite of `hasBits`. */
+export function lacksBits(field: Field, value: Uint8Array, mask: Uint8Array): Statement {
+  return [field(first), masked(mask), compare(nft.NFT_CMP_NEQ, value)]
+}
+
+function masked(mask: Uint8Array): Expression {
+  return expression(
     'bitwise',
     [nft.NFTA_BITWISE_SREG, first],
     [nft.NFTA_BITWISE_DREG, first],
@@ -133,7 +142,6 @@ export function hasBits(field: Field, value: Uint8Array, mask: Uint8Array = valu
     [nft.NFTA_BITWISE_MASK, dataOf(mask)],
     [nft.NFTA_BITWISE_XOR, dataOf(new Uint8Array(mask.length))],
   )
-  return [field(first), masked, compare(nft.NFT_CMP_EQ, value)]
 }
 
 function lookup(set: string, key: readonly Field[], ...more: Attribute[]): Statement {

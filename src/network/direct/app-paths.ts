@@ -6,7 +6,8 @@ import { assert } from '../../base/errors.ts'
 import type { Address } from '../../base/parse/address.ts'
 import type { TimerClock } from '../../base/time/clock.ts'
 import type { ContainerNetwork } from '../../exec/network.ts'
-import { siblingAddressOf } from '../name-address.ts'
+import type { ContainerNames } from '../container-names.ts'
+import type { ServiceName } from '../named-ports.ts'
 import { isLasting } from '../open-table.ts'
 import { choosePath, type Path, type PathFacts } from './choice.ts'
 import { PathEnd, type Redirection } from './path-end.ts'
@@ -24,16 +25,15 @@ export interface AppContainer {
   readonly fnId: string
   readonly address: string
   readonly network: ContainerNetwork
-  /** False if the names of other services have loopback addresses in the container. */
-  readonly usesSiblingNetwork: boolean
+  readonly names: Pick<ContainerNames, 'hostOf' | 'subnet'>
 }
 
 /** An address that leads to a service. */
 export interface Destination extends Pick<PathFacts, 'service'> {
   /** The address on the host's loopback. */
   readonly host: string
-  /** False for the address of a private port, which is the same in every container. */
-  readonly isName: boolean
+  /** Absent for the address of a private port, which is the same in every container. */
+  readonly name?: ServiceName
   /** Each port that clients use, with the port on which the server listens for it. */
   readonly ports: readonly { readonly from: number; readonly to: number }[]
   /** The ready instances on this node. Undefined stands for one without a known container. */
@@ -212,6 +212,6 @@ export class AppPaths implements Disposable {
   }
 }
 
-function hostIn({ usesSiblingNetwork }: AppContainer, { host, isName }: Destination): string {
-  return isName && usesSiblingNetwork ? siblingAddressOf(host) : host
+function hostIn({ names }: AppContainer, { host, name }: Destination): string {
+  return name === undefined ? host : names.hostOf(name)
 }

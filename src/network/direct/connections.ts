@@ -1,13 +1,12 @@
 /** Finds the direct connections among the sockets of containers. Pure. */
 import { formatAddress } from '../../base/parse/address.ts'
+import { contains, type Subnet } from '../../base/parse/subnet.ts'
 import { TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_FIN_WAIT2, TCP_LISTEN } from '../../linux/constants.ts'
 import type { TcpSocket } from '../../linux/tcp-sockets.ts'
-import { isLoopbackAddress, isSiblingAddress } from '../name-address.ts'
+import { isLoopbackAddress } from '../name-address.ts'
 
 /** In the other states, a socket has got its peer's FIN, or may be waiting for a port to open. */
 const receivingStates = [TCP_ESTABLISHED, TCP_FIN_WAIT1, TCP_FIN_WAIT2]
-
-const isNameAddress = (host: string): boolean => isLoopbackAddress(host) || isSiblingAddress(host)
 
 /** Returns the sockets of a server on which it still receives from one of these addresses. */
 export function acceptedFrom(
@@ -21,8 +20,17 @@ export function acceptedFrom(
   )
 }
 
-/** Returns the sockets of the client at `address` that lead from a name to another network. */
-export function directSocketsOf(sockets: readonly TcpSocket[], address: string): TcpSocket[] {
+/**
+ * Returns the sockets of the client at `address` that lead from a name to another network.
+ * `siblings` is the subnet of the names that are not on loopback.
+ */
+export function directSocketsOf(
+  sockets: readonly TcpSocket[],
+  address: string,
+  siblings: Subnet | undefined,
+): TcpSocket[] {
+  const isNameAddress = (host: string): boolean =>
+    isLoopbackAddress(host) || (siblings !== undefined && contains(siblings, host))
   const routed = sockets.filter(
     ({ state, local, remote }) =>
       receivingStates.includes(state) && local.host === address && isNameAddress(remote.host),

@@ -87,12 +87,12 @@ export class DirectPaths implements Disposable {
   addContainer(
     spec: StartSpec,
     network: ContainerNetwork,
-    usesSiblingNetwork: boolean,
+    names: AppContainer['names'],
   ): Disposable | undefined {
     const { appId, fnId, purpose } = spec
     if (spec.progress) this.#adoptions.delete(spec.progress)
     if (network.address === undefined) return undefined
-    const container: AppContainer = { fnId, network, address: network.address, usesSiblingNetwork }
+    const container: AppContainer = { fnId, network, address: network.address, names }
     const app = this.#apps.get(appId) ?? this.#addApp(spec)
     app.paths.add(container)
     if (purpose === 'instance' && mayServe(spec))
@@ -213,19 +213,20 @@ export class DirectPaths implements Disposable {
   #destinationsOf(appId: string, app: App): Destination[] {
     const { cluster, names } = this.#deps
     const services = names.servicesOf(appId)
-    const named = names.namesOf(appId).map(({ name, host, ports }): Destination => {
-      const target = this.#targetOf(app, services.get(name))
+    const named = names.namesOf(appId).map((name): Destination => {
+      const { host, ports } = name
+      const target = this.#targetOf(app, services.get(name.name))
       const declared = ports.flatMap(({ port, protocol }) => (protocol === 'tcp' ? port : []))
       const used = target.ready.flatMap(one => [
         ...((one && app.servers.get(one))?.usedPorts ?? []),
       ])
       const all = [...new Set([...declared, ...used])]
-      return { ...target, host, isName: true, ports: all.map(port => ({ from: port, to: port })) }
+      return { ...target, host, name, ports: all.map(port => ({ from: port, to: port })) }
     })
     const addressed = cluster.store.routes.fnsOfApp(appId).flatMap(route =>
       tcpPortsOfRoute(route).map((to): Destination => {
         const { host, port } = privateAddressOf(appId, { fnName: route.fn.name, port: to })
-        return { ...this.#targetOf(app, route), host, isName: false, ports: [{ from: port, to }] }
+        return { ...this.#targetOf(app, route), host, ports: [{ from: port, to }] }
       }),
     )
     return [...named, ...addressed]

@@ -21,7 +21,7 @@ export class OpenConnections {
   }
 
   hasAny(client: AppContainer): boolean {
-    return directSocketsOf(this.#socketsOf(client), client.address).length > 0
+    return directSocketsOf(this.#socketsOf(client), client.address, client.names.subnet).length > 0
   }
 
   /** Ends the input of a server that begins to stop. `pids` has a process of its container. */
@@ -43,7 +43,7 @@ export class OpenConnections {
    */
   async abortOrphans(clients: readonly AppContainer[], servers: () => AppContainer[]) {
     for (const client of clients) {
-      const direct = directSocketsOf(this.#socketsOf(client), client.address)
+      const direct = directSocketsOf(this.#socketsOf(client), client.address, client.names.subnet)
       const accepted = direct.length === 0 ? [] : servers().flatMap(one => this.#socketsOf(one))
       this.#abort(client, withoutPeerIn(direct, accepted))
       // Each listing searches the sockets of the whole host.

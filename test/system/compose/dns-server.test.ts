@@ -39,7 +39,7 @@ test.each([false, true])(
     await stack.deploy(servicesOf({ 'x-fnd': { publish: [`${port}:53/udp`] } }))
     const expectAnswers = async () => {
       expect(await until(() => lookUp('shop.test'), 'an answer', 60_000)).toBe('192.0.2.1')
-      expect(await until(() => lookUp('db.'), 'a forwarded answer', 60_000)).toStartWith('247.')
+      expect(await until(() => lookUp('db.'), 'a forwarded answer', 60_000)).toStartWith('10.')
     }
     await expectAnswers()
     await fnd.stop('SIGKILL')

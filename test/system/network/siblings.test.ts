@@ -13,6 +13,7 @@ import { hostTable } from '../../../src/network/host-rules.ts'
 import { addedNamesOf } from '../../../src/network/hosts-file.ts'
 import { LocalApp } from '../../../src/network/local-app.ts'
 import type { NamedPort, ServiceName } from '../../../src/network/named-ports.ts'
+import { readSurroundings } from '../../../src/network/surroundings.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { until } from '../../until.ts'
 import { Namespace } from './namespace.ts'
@@ -24,6 +25,8 @@ const names: ServiceName[] = [
   { name: 'group', host: '127.3.3.3', ports },
 ]
 const web = { fnId: 'WEB', isServer: true }
+/** The addresses of these names in the first subnet that fnd tries. */
+const [dbAddress, webAddress, groupAddress] = ['10.251.249.209', '10.251.251.246', '10.251.251.203']
 let resources: DisposableStack
 let host: Namespace
 let container: Namespace
@@ -59,13 +62,15 @@ function startNode(role: ContainerRole, known: readonly ServiceName[] = names): 
     hostsFile: `${hostsFile}-of-processes`,
     listen: ({ host, name }: NamedPort) => listen(host, 0, name),
     isOpen: () => expect.unreachable(),
+    surroundings: () => readSurroundings([], []),
     onEmpty: () => undefined,
     onFailure: () => expect.unreachable(),
   }
   const app = node.use(
     new LocalApp(deps, { appName: 'shop', names: known, admittedBy: [], hosts: '' }),
   )
-  const network = { address: container.address, hostsFile, enter: container.enter.bind(container) }
+  const files = { hostsFile, resolverFile: `${hostsFile}-resolver` }
+  const network = { address: container.address, ...files, enter: container.enter.bind(container) }
   host.enter(() => app.addContainer(network, role))
   return node
 }
@@ -75,22 +80,22 @@ const addresses = () => Object.fromEntries(addedNamesOf(readFileSync(hostsFile, 
 test("fnd's listeners for other services do not count as the container's ports", async () => {
   const own = container.enter(reachablePorts)
   startNode(web)
-  expect(await container.run('ss -Hltn src 247.1.1.1')).toContain('247.1.1.1:')
+  expect(await container.run(`ss -Hltn src ${dbAddress}`)).toContain(`${dbAddress}:`)
   expect(container.enter(reachablePorts)).toEqual(own)
 })
 
 test("only a server's own name is on loopback, and no interface has the others", async () => {
   startNode(web)
-  expect(addresses()).toEqual({ db: '247.1.1.1', web: '127.2.2.2', group: '247.3.3.3' })
-  expect(await container.read('247.1.1.1', 5432)).toBe(`db ${container.address}`)
-  expect(await container.read('247.3.3.3', 5432)).toBe(`group ${container.address}`)
+  expect(addresses()).toEqual({ db: dbAddress, web: '127.2.2.2', group: groupAddress })
+  expect(await container.read(dbAddress, 5432)).toBe(`db ${container.address}`)
+  expect(await container.read(groupAddress, 5432)).toBe(`group ${container.address}`)
   expect(await container.read('127.2.2.2', 5432)).toBe('web 127.0.0.1')
-  expect(await container.run('ip address')).not.toContain('247.')
+  expect(await container.run('ip address')).not.toContain('10.251.')
 })
 
 test('for a worker or a command, its own service is another machine', () => {
   startNode({ fnId: 'WEB' })
-  expect(addresses().web).toBe('247.2.2.2')
+  expect(addresses().web).toBe(webAddress)
 })
 
 test("nothing that is sent to a sibling reaches the container's own servers", async () => {
@@ -103,7 +108,7 @@ test("nothing that is sent to a sibling reaches the container's own servers", as
   )
   resources.defer(() => server.close())
   const expectClosed = async () => {
-    for (const address of ['247.1.1.1', '247.9.9.9']) {
+    for (const address of [dbAddress, '10.251.248.9']) {
       expect(await container.read(address, 7000)).toBe('refused')
       const ask = `exec 3<> /dev/udp/${address}/7000; echo sibling >&3; timeout 30 cat <&3`
       expect(await container.run(ask)).toContain('Connection refused')
@@ -120,12 +125,12 @@ test("nothing that is sent to a sibling reaches the container's own servers", as
 test('not even the host reaches those addresses, by a route through the container', async () => {
   startNode(web)
   resources.use(container.enter(() => listen('0.0.0.0', 7000, 'own')))
-  host.configure(`route add 247.0.0.0/8 via ${container.address}`)
+  host.configure(`route add 10.251.248.0/22 via ${container.address}`)
   await until(async () => (await host.read(container.address, 7000)).startsWith('own'), 'the link')
-  const listening = await container.run('ss -Hltn src 247.1.1.1')
-  const relayPort = Number(/247\.1\.1\.1:(\d+)/.exec(listening)?.[1])
+  const listening = await container.run(`ss -Hltn src ${dbAddress}`)
+  const relayPort = Number(/\d:(\d+)/.exec(listening)?.[1])
   expect(relayPort).toBeGreaterThan(0)
-  const results = [relayPort, 5432, 7000].map(port => host.read('247.1.1.1', port, 2))
+  const results = [relayPort, 5432, 7000].map(port => host.read(dbAddress, port, 2))
   expect(await Promise.all(results)).toEqual(['', '', ''])
 })
 
@@ -134,7 +139,7 @@ test('a container keeps its addresses when fnd restarts', async () => {
   const before = addresses()
   startNode(web)
   expect(addresses()).toEqual(before)
-  expect(await container.read('247.1.1.1', 5432)).toStartWith('db ')
+  expect(await container.read(dbAddress, 5432)).toStartWith('db ')
 })
 
 test('a container that has known only its own name gets the range for later services', () => {
@@ -143,7 +148,7 @@ test('a container that has known only its own name gets the range for later serv
     names.filter(({ name }) => name === 'web'),
   )[Symbol.dispose]()
   startNode(web)
-  expect(addresses().db).toBe('247.1.1.1')
+  expect(addresses().db).toBe(dbAddress)
 })
 
 test('a container of an earlier release keeps loopback, also for later services', async () => {
@@ -152,5 +157,46 @@ test('a container of an earlier release keeps loopback, also for later services'
     using _ = startNode(web)
     expect(addresses()).toEqual({ db: '127.1.1.1', web: '127.2.2.2', group: '127.3.3.3' })
     expect(await container.read('127.1.1.1', 5432)).toBe('db 127.0.0.1')
+  }
+})
+
+test("the subnet avoids the host's routes in any table, and the container's name servers", async () => {
+  host.configure('route add 10.251.0.0/16 dev eth0', 'route add 10.250.249.0/24 dev eth0 table 52')
+  container.configure('route add 10.249.0.0/16 dev eth0')
+  writeFileSync(`${hostsFile}-resolver`, 'nameserver 10.248.248.53\n')
+  const own = container.enter(reachablePorts)
+  startNode(web)
+  const moved = dbAddress.replace('10.251.', '10.247.')
+  expect(addresses().db).toBe(moved)
+  expect(await container.read(moved, 5432)).toBe(`db ${container.address}`)
+  expect(container.enter(reachablePorts)).toEqual(own)
+})
+
+test('a server that binds to the address of its container can be reached', () => {
+  startNode(web)
+  resources.use(container.enter(() => listen(container.address, 7000, 'own')))
+  expect(container.enter(reachablePorts)).toContain(7000)
+})
+
+test('a running container keeps its subnet when the host gets a route to it', () => {
+  startNode(web)[Symbol.dispose]()
+  host.configure('route add 10.251.0.0/16 dev eth0')
+  startNode(web)
+  expect(addresses().db).toBe(dbAddress)
+})
+
+test('a running container keeps the route and the addresses that it has', async () => {
+  container.configure(`route add local 247.0.0.0/8 dev lo src ${container.address}`)
+  // The alias `old` has passed to another service, so its loopback address proves nothing.
+  writeFileSync(hostsFile, '247.1.1.1 db # fnd\n127.2.2.2 web # fnd\n127.3.3.3 old # fnd\n')
+  const own = container.enter(reachablePorts)
+  for (let restarts = 0; restarts < 2; restarts++) {
+    using _ = startNode(web)
+    const { group = '', ...kept } = addresses()
+    expect(kept).toEqual({ db: '247.1.1.1', web: '127.2.2.2' })
+    expect(group).toStartWith('247.')
+    expect(await container.read('247.1.1.1', 5432)).toBe(`db ${container.address}`)
+    expect(await container.read(group, 5432)).toBe(`group ${container.address}`)
+    expect(container.enter(reachablePorts)).toEqual(own)
   }
 })

@@ -52,6 +52,7 @@ function startNode() {
       hostsFile: join(dir.path, appId),
       listen: () => expect.unreachable(),
       isOpen: () => expect.unreachable(),
+      surroundings: () => ({ used: [], pools: [] }),
       onEmpty: () => undefined,
       onFailure: () => expect.unreachable(),
     }

@@ -51,7 +51,7 @@ test('containers keep their addresses through the upgrade, and new ones get othe
   expect([await addressOfDb(), await privateAddress(), await containers()]).toEqual(before)
 
   await stack.ok('restart shop/web --yes')
-  await until(async () => (await addressOfDb()).startsWith('247.'), 'the new container', waitMs)
+  await until(async () => (await addressOfDb()).startsWith('10.'), 'the new container', waitMs)
   await expectDirect('db:5432')
   await expectDirect(before[1])
   expect(await stack.sh('db', 'wget -qO- http://web:8080/')).toBe('hello from httpd')

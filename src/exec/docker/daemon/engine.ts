@@ -52,6 +52,8 @@ export interface EngineFacts {
   readonly hasContainerdStore: boolean
   /** The path of containerd's socket, which Docker reports since version 27. */
   readonly containerdSocket: string | undefined
+  /** The subnets in the daemon's `default-address-pools`, if it has that setting. */
+  readonly addressPools?: readonly string[] | undefined
 }
 
 export interface EngineOptions {
@@ -389,6 +391,7 @@ async function fetchFacts(docker: Docker): Promise<EngineFacts> {
     rootDir: info.DockerRootDir ?? '',
     hasContainerdStore: String(info.DriverStatus).includes('io.containerd.snapshotter'),
     containerdSocket: info.Containerd?.Address,
+    addressPools: info.DefaultAddressPools?.map(({ Base }: { Base: string }) => Base),
     hasCgroupV2: info.CgroupVersion === '2',
     // Only Docker's values are known to be reliable.
     hasMemoryLimits: isPodman || info.MemoryLimit !== false,

@@ -49,7 +49,7 @@ export function listenInNetworkOf(pid: number, listen: () => Disposable): Dispos
  * can be used until `resources` is disposed of. Throws a system error.
  */
 export function openNetworkOf(
-  { Id, State, Config, HostsPath, NetworkSettings }: ContainerInspectInfo,
+  { Id, State, Config, HostsPath, ResolvConfPath, NetworkSettings }: ContainerInspectInfo,
   resources: DisposableStack,
 ): ContainerNetwork | string {
   const { Pid: pid } = State
@@ -62,6 +62,7 @@ export function openNetworkOf(
     address: Object.values(NetworkSettings.Networks ?? {}).find(one => one.IPAddress)?.IPAddress,
     hostName: Config.Hostname,
     hostsFile: HostsPath ? `/proc/${parent}/root${HostsPath}` : undefined,
+    resolverFile: ResolvConfPath ? `/proc/${parent}/root${ResolvConfPath}` : undefined,
     enter: run => runInNetwork(fd, run),
   }
 }

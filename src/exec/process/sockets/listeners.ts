@@ -1,17 +1,17 @@
 /** Finds listening sockets in the kernel's tables. */
 import { closeSync, openSync, readdirSync, readlinkSync, readSync } from 'node:fs'
+import { contains, type Subnet } from '../../../base/parse/subnet.ts'
+import { readLocalRanges } from '../../../linux/routes.ts'
 
 const listenState = ' 0A '
-/**
- * 127.x.x.x, the same as an IPv6 address, and ::1. Each word has the host's byte order. 247.x.x.x
- * counts too, because in a container, fnd routes that range to loopback and listens there for the
- * other services.
- */
-const loopback = /^(?:(?:0{16}FFFF0000)?.{6}(?:7F|F7)|0{24}01000000):/
+/** 127.x.x.x, the same as an IPv6 address, and ::1. Each word has the host's byte order. */
+const loopback = /^(?:(?:0{16}FFFF0000)?.{6}7F|0{24}01000000)$/
+/** An IPv4 address other than 0.0.0.0. */
+const oneIpv4Address = /^(?:0{16}FFFF0000)?(?!0{8})(.{8})$/
 
 /** Whether a socket listens on this port in the network namespace of the process. */
 export function isListening(pid: number, port: number): boolean {
-  return listeners(pid).some(listener => listener.port === port)
+  return readListeners(pid).some(listener => listener.port === port)
 }
 
 /** The ports on which these processes listen. */
@@ -20,7 +20,7 @@ export function listeningPorts(pids: readonly number[]): number[] {
     const fds = unlessGone(() => readdirSync(`/proc/${pid}/fd`))
     return fds.flatMap(fd => unlessGone(() => [readlinkSync(`/proc/${pid}/fd/${fd}`)]))
   })
-  const own = listeners(pids[0] ?? 0).filter(({ inode }) => open.includes(`socket:[${inode}]`))
+  const own = readListeners(pids[0] ?? 0).filter(({ inode }) => open.includes(`socket:[${inode}]`))
   return own.map(({ port }) => port)
 }
 
@@ -29,19 +29,33 @@ export function reachablePorts(): number[] {
   return listeners('thread-self').flatMap(({ port, isLoopback }) => (isLoopback ? [] : port))
 }
 
-/** All listeners in the network namespace of the process. */
-export function listeners(
+/**
+ * All listeners in the network namespace of the process. In a container, fnd routes a subnet to
+ * loopback and listens there for the other services, so that subnet counts as loopback too.
+ */
+export function listeners(pid: number | 'thread-self'): { port: number; isLoopback: boolean }[] {
+  let ranges: readonly Subnet[] | undefined
+  const isLoopback = (host: string): boolean => {
+    if (loopback.test(host)) return true
+    const [, word] = oneIpv4Address.exec(host) ?? []
+    if (word === undefined) return false
+    const address = Buffer.from(word, 'hex').reverse().join('.')
+    ranges ??= readLocalRanges(pid)
+    return ranges.some(range => contains(range, address))
+  }
+  return readListeners(pid).map(({ host, port }) => ({ port, isLoopback: isLoopback(host) }))
+}
+
+/** `host` is in hexadecimal. */
+function readListeners(
   pid: number | 'thread-self',
-): { port: number; inode: string; isLoopback: boolean }[] {
+): { host: string; port: number; inode: string }[] {
   return ['tcp', 'tcp6'].flatMap(table => {
     const lines = unlessGone(() => readListenerLines(`/proc/${pid}/net/${table}`))
     return lines.map(line => {
       const fields = line.trim().split(/\s+/)
-      return {
-        port: Number.parseInt(fields[1]?.slice(-4) ?? '', 16),
-        inode: fields[9] ?? '',
-        isLoopback: loopback.test(fields[1] ?? ''),
-      }
+      const [host = '', port = ''] = fields[1]?.split(':') ?? []
+      return { host, port: Number.parseInt(port, 16), inode: fields[9] ?? '' }
     })
   })
 }
