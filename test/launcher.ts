@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { createServer, type ListenOptions, type Server } from 'node:net'
 import { join } from 'node:path'
+import { ignoreCodes } from '../src/base/errors.ts'
 import { isAlive } from './processes.ts'
 import { until } from './until.ts'
 
@@ -21,6 +22,7 @@ export class Launcher {
   readonly #logPrefix: string | undefined
   #process: Bun.Subprocess | undefined
   #starts = 0
+  #lastToken: string | undefined
 
   /** Each start logs to `<logPrefix>-<number>.log`, or without a prefix to this terminal. */
   constructor(dir: string, env: Variables, logPrefix?: string) {
@@ -63,8 +65,12 @@ export class Launcher {
     return this.#process?.exited ?? Promise.resolve(0)
   }
 
+  /** A node that has been removed has erased the file, and its last known token is returned. */
   get token(): string {
-    return readFileSync(join(this.dataDir, 'admin.token'), 'utf8').trim()
+    const path = join(this.dataDir, 'admin.token')
+    const read = () => readFileSync(path, 'utf8').trim()
+    this.#lastToken = ignoreCodes(['ENOENT'], read) ?? this.#lastToken ?? read()
+    return this.#lastToken
   }
 
   get logPath(): string {

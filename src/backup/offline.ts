@@ -8,7 +8,12 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../base/errors.ts'
 import { readStoredCa, removeClusterFiles } from '../cluster/join/ca.ts'
-import { unmarkSuperseded, whySuperseded } from '../cluster/recovery/markers.ts'
+import {
+  isMarkedRemoved,
+  unmarkRemoved,
+  unmarkSuperseded,
+  whySuperseded,
+} from '../cluster/recovery/markers.ts'
 import { makeProof } from '../cluster/recovery/proof.ts'
 import { saveAdminToken } from '../keys/token-file.ts'
 import { KeyWrapper } from '../keys/wrapper.ts'
@@ -61,6 +66,8 @@ export interface DataSummary {
   readonly lastTerm: number
   /** Another node of this cluster has already been recovered. */
   readonly isSuperseded: boolean
+  /** The node has erased its keys, because it was removed from its cluster. */
+  readonly isRemoved: boolean
   /** Names of the damaged items, which a recovery drops. */
   readonly damaged: readonly string[]
   readonly volumes: readonly VolumeWhereabouts[]
@@ -117,6 +124,7 @@ export async function inspectData(dataDir: string): Promise<DataSummary> {
       lastIndex,
       lastTerm: log.term(lastIndex) ?? 0,
       isSuperseded: whySuperseded(dataDir) !== undefined,
+      isRemoved: isMarkedRemoved(dataDir),
       damaged,
       volumes: locateVolumes(db.rows, dataDir),
       hasWaitingUploads: waitingUploadsIn(dataDir).length > 0,
@@ -152,6 +160,7 @@ export async function recoverData(dataDir: string): Promise<Recovered> {
     },
   })
   await unmarkSuperseded(dataDir)
+  await unmarkRemoved(dataDir)
   await new RepairNotes(dataDir).clear()
   // Removes the old cluster's certificates; the next start creates a new CA. This comes last: the
   // new log does not start with the old certificates, so an interrupted recovery is detected.

@@ -64,6 +64,9 @@ function warningText(found: DataSummary, dataDir: string): string {
     ...(found.isSuperseded
       ? ['Another node of this cluster was recovered already. Continue only if it is lost too.']
       : []),
+    ...(found.isRemoved
+      ? ['It was removed, and has erased its keys. Its secrets need the secrets.key of a backup.']
+      : []),
     ...(found.damaged.length > 0 ? [damageText, ...found.damaged.map(name => `- ${name}`)] : []),
     ...found.volumes
       .filter(({ isHere }) => isHere)

@@ -30,6 +30,8 @@ const fileNames = {
   key: 'node.key',
 } as const
 
+export const privateKeyNames = [fileNames.authorityKey, fileNames.key]
+
 /** The contents of the files, as PEM. */
 export type ClusterFiles = Readonly<Record<keyof typeof fileNames, string>>
 

@@ -60,8 +60,9 @@ export class Departure {
       // A leaving node that reaches nobody may stop: the others remove it anyway.
       const isTimedOut = clock.monotonicMs() - lastResponseMs > config.voterDeadAfterMs
       if (membership === 'removed' || isTimedOut) {
-        log.info(isTimedOut ? 'no peer responds; leaving without confirmation' : 'left the cluster')
-        return onOut()
+        if (membership === 'removed') log.info('left the cluster')
+        else log.warn("no peer responds; leaving without confirmation, with the cluster's keys")
+        return onOut(membership === 'removed')
       }
       if (membership === 'member') lastResponseMs = clock.monotonicMs()
       await sleep(clock, pollEveryMs)

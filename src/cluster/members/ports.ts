@@ -79,7 +79,10 @@ export interface MembersDeps {
   readonly clock: TimerClock
   /** Stops accepting calls; resolves when the running ones have finished or timed out. */
   readonly drainCalls: () => Promise<void>
-  /** Called once when this node has left the cluster, so that the process may exit. */
-  readonly onOut: () => void
+  /**
+   * Called once when this node has left the cluster, so that the process may exit. The
+   * removal is unconfirmed if no peer has responded.
+   */
+  readonly onOut: (isConfirmed: boolean) => void
   readonly log: Logger
 }

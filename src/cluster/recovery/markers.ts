@@ -1,13 +1,14 @@
-/** Marker files in `<data>/cluster`, in which an old member records recoveries. */
+/** Marker files in `<data>/cluster`, in which an old member records recoveries and its removal. */
 import { existsSync, readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { StartError } from '../../base/errors.ts'
-import { fsyncDir, writePrivateFile } from '../../base/files/fsync.ts'
+import { fsyncDir, replaceFile, writePrivateFile } from '../../base/files/fsync.ts'
 import type { RecoveryProof } from '../../store/state/kinds/recoveries.ts'
 import { clusterDir } from '../join/ca.ts'
 
 const supersededName = 'superseded'
+const removedName = 'removed'
 
 /** Names the marker of a proof made from a copy of a data directory whose node still runs. */
 function copyName({ nodeId, atMs }: RecoveryProof): string {
@@ -36,6 +37,18 @@ export function throwIfSuperseded(dataDir: string): void {
 
 export function unmarkSuperseded(dataDir: string): Promise<void> {
   return rm(join(clusterDir(dataDir), supersededName), { force: true })
+}
+
+export function markRemoved(dataDir: string): void {
+  replaceFile(join(clusterDir(dataDir), removedName), '')
+}
+
+export function isMarkedRemoved(dataDir: string): boolean {
+  return existsSync(join(clusterDir(dataDir), removedName))
+}
+
+export function unmarkRemoved(dataDir: string): Promise<void> {
+  return rm(join(clusterDir(dataDir), removedName), { force: true })
 }
 
 export function markCopy(dataDir: string, proof: RecoveryProof): Promise<void> {

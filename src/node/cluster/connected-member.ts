@@ -145,7 +145,7 @@ function makeForwarder(
 }
 
 function makeMembers(
-  { config, log, clock, store, ca, stopRequest }: LocalMember,
+  { config, log, clock, store, ca, removal, stopRequest }: LocalMember,
   later: LaterParts,
   parts: { peers: ClusterPeers; forwarder: Forwarder; files: FilesNode; joins: JoinServer },
 ): Members {
@@ -180,7 +180,10 @@ function makeMembers(
     drainCalls: async () => {
       for (const drain of later.drains) await drain()
     },
-    onOut: () => stopRequest.resolve(undefined),
+    onOut: isConfirmed => {
+      if (isConfirmed) removal.confirm()
+      stopRequest.resolve(undefined)
+    },
   })
 }
 

@@ -24,6 +24,7 @@ import type { RaftRecorder } from '../../metrics/raft-recorder.ts'
 import type { Node } from '../../model/objects.ts'
 import type { Store } from '../../store/replica.ts'
 import { openMember } from './member.ts'
+import { Removal } from './removal.ts'
 
 export interface ClusterNodeDeps {
   readonly config: Config
@@ -50,6 +51,7 @@ export interface LocalMember extends ClusterNodeDeps {
   readonly wipe: WipeDetector
   readonly problems: Problems
   readonly safeMode: SafeMode
+  readonly removal: Removal
   readonly stopRequest: PromiseWithResolvers<StartError | undefined>
 }
 
@@ -64,6 +66,13 @@ export async function openLocalMember(
   const { store, entry } = await openMember({ config, log, recorder, slices, damage, onFatal })
   opening.use(store)
   const { clusterId, nodeId } = store.identity
+  const directory = new PeerDirectory(store, (entry?.joined?.nodes ?? []) as Node[])
+  const removal = opening.use(new Removal(dataDir, log))
+  // The node may have applied its own removal before it last stopped. Without any other member,
+  // its row can only have been lost, and it has the last copy of the keys.
+  if (directory.isRemoved(nodeId) && store.state.nodes().length > 0) removal.confirm()
+  if (removal.isConfirmed || directory.isRemoved(nodeId))
+    throw new StartError(removedMessage(nodeId))
   throwIfSuperseded(dataDir)
   await checkJoinTargetCluster(config, store.identity, store.state.nodes())
   const ca = await ClusterCa.open({
@@ -76,11 +85,8 @@ export async function openLocalMember(
   opening.defer(() => ca.stop())
   const isJoining = entry?.joined !== undefined
   const keys = opening.use(new NodeKeys({ dataDir, store, caKey: ca.pair.key, log, isJoining }))
-  const directory = new PeerDirectory(store, (entry?.joined?.nodes ?? []) as Node[])
   const port = entry?.port ?? config.cluster.peerListen.port
   const ownAddress = await advertisedAddress(config.cluster, port, config.cluster.join[0])
-  // The node may have applied its own removal before it last stopped.
-  if (directory.isRemoved(nodeId)) throw new StartError(removedMessage(nodeId))
   await throwIfRunningElsewhere(store, ca, formatAddress(ownAddress))
   const wipe = makeWipeDetector(config, store, log)
   const problems = new Problems()
@@ -103,6 +109,7 @@ export async function openLocalMember(
     wipe,
     problems,
     safeMode,
+    removal,
     stopRequest: Promise.withResolvers(),
   }
 }

@@ -57,6 +57,7 @@ export function makePeerEvents(local: LocalMember, later: PeerEventTargets): Pee
       if (refusal?.code === 'cloned') stopRequest.resolve(new StartError(refusal.message))
       if (refusal?.code === 'rolled-back') stopAsRolledBack(refusal.message)
       if (refusal?.code !== 'not-member') return
+      local.removal.confirm()
       later.members().onRejectedByPeer()
       // A node that left before this start must say why it cannot run, instead of exiting quietly.
       if (hadLeft || !later.members().isDeparting)

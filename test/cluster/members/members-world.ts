@@ -67,6 +67,8 @@ export class World implements AsyncDisposable {
   callsFinished = Promise.resolve()
   readonly volumeHomes = new Set<number>()
   readonly out: number[] = []
+  /** The nodes that have left without a response from any peer. */
+  readonly unconfirmed: number[] = []
   readonly commands: { readonly by: number; readonly command: Command }[] = []
   readonly waiting = new Map<string, { name: string }>()
   readonly #listeners = new Set<() => void>()
@@ -123,7 +125,7 @@ export class World implements AsyncDisposable {
         evacuate: async () => undefined,
       }),
       drainCalls: () => this.callsFinished,
-      onOut: () => void this.out.push(id),
+      onOut: isConfirmed => void (isConfirmed ? this.out : this.unconfirmed).push(id),
       log: pino({ level: 'silent' }),
     })
     const forwarder = new Forwarder({

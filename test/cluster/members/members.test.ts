@@ -134,6 +134,17 @@ test('a leaving leader transfers leadership, is removed, and exits', async () =>
   expect(world.conf).toMatchObject({ voters: [2, 3, 4], learners: [] })
 })
 
+test('a leaving node that reaches no peer exits without a confirmation', async () => {
+  await using world = await worldOf(3)
+  const calls = Promise.withResolvers<void>()
+  world.callsFinished = calls.promise
+  await world.node(3).members.leave()
+  world.down.add(3)
+  calls.resolve()
+  await until(() => world.unconfirmed.includes(3))
+  expect(world.out).toEqual([])
+})
+
 test('a removed node exits by itself', async () => {
   await using world = await worldOf(3)
   await world.node(2).members.remove(3, false)
