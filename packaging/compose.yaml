@@ -54,6 +54,8 @@ services:
     depends_on: [n1]
     environment:
       FND_URL: http://n1:8080
+      # The token stays on Docker's network, within this machine.
+      FND_ALLOW_HTTP: "1"
       FND_TOKEN_FILE: /var/lib/fnd/admin.token
     volumes: ["n1:/var/lib/fnd:ro", "join:/join"]
     entrypoint:

@@ -28,6 +28,7 @@ import type { LineOf, ResultOf, RouteKey } from '../wire/routes.ts'
 import type { LocalServers } from './machine.ts'
 import { lacksMark, notFndError, probePath, versionOfProbe, versionShownBy } from './provenance.ts'
 import { serverError } from './server-errors.ts'
+import { fetchWithToken, maySendToken } from './token-fetch.ts'
 import { tlsFailure, tlsOptions } from './trust.ts'
 
 export interface Request {
@@ -144,6 +145,11 @@ export class FndClient {
     return new FndClient({ ...this.#config, token }, this.#servers)
   }
 
+  /** `target` is a path or a full URL. */
+  maySendTokenTo(target: string): boolean {
+    return maySendToken(new URL(target, this.url).href, this.#config)
+  }
+
   get stateDir(): string {
     return this.#config.stateDir
   }
@@ -230,17 +236,18 @@ export class FndClient {
       this.#unannounced = undefined
     }
     try {
-      const response = await fetch(url, {
+      const init = {
         method: request.method ?? 'GET',
         headers,
         // A call may take as long as its function's timeout, and a followed log is unbounded.
         timeout: false,
-        ...(url.startsWith('https:')
-          ? { tls: await tlsOptions(this.#config, url, this.#servers) }
-          : {}),
         ...(request.body === undefined ? {} : { body: request.body }),
         ...(request.signal === undefined ? {} : { signal: request.signal }),
-      } as RequestInit)
+      }
+      const response = await fetchWithToken(url, init, {
+        allowsHttp: this.#config.allowsHttp,
+        tlsFor: to => tlsOptions(this.#config, to, this.#servers),
+      })
       if (request.isPublic !== true)
         this.callsUrl = response.headers.get('fnd-calls-url') ?? this.url
       const missing = response.headers.get('fnd-missing-nodes')
@@ -248,7 +255,7 @@ export class FndClient {
       if (response.ok && response.headers.has(damageHeader)) this.#events?.damaged()
       return response
     } catch (cause) {
-      if (request.signal?.aborted === true) throw cause
+      if (request.signal?.aborted === true || cause instanceof CliError) throw cause
       throw tlsFailure(url, cause) ?? this.#unreachable(url, cause)
     }
   }

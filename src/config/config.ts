@@ -240,6 +240,8 @@ export interface ClientConfig {
   /** PEM of the CAs to trust instead of the system's, or `''`. */
   readonly ca: string
   readonly token: string | undefined
+  /** Tokens may go to other machines over plain HTTP. */
+  readonly allowsHttp?: boolean
   /** Directories that may hold the server's `admin.token`, most likely first. */
   readonly dataDirs: readonly string[]
   readonly stateDir: string
@@ -273,6 +275,7 @@ export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResu
   const token = flags.token ?? read.text('FND_TOKEN')
   const dataDir = read.text('FND_DATA', '')
   const ca = readCaCertificates(read, 'FND_CA')
+  const allowsHttp = read.flag('FND_ALLOW_HTTP')
   if (read.errors.length > 0 || url === undefined) return { ok: false, errors: read.errors }
   // Fn's client accepts a base URL that ends in an API version, so strip that.
   const path = url.pathname.replace(/\/+$/, '').replace(/\/v[12]$/, '')
@@ -283,6 +286,7 @@ export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResu
       isUrlGiven: given !== undefined,
       ca,
       token: token === '' ? undefined : token,
+      allowsHttp,
       dataDirs: [...(dataDir === '' ? [] : [resolve(dataDir)]), resolve(defaultOf('FND_DATA'))],
       stateDir: userDir('state', env),
     },

@@ -18,6 +18,8 @@ export interface Context {
   readonly token?: string | undefined
   /** PEM of a private CA. */
   readonly ca?: string | undefined
+  /** The user has allowed the token to go over plain HTTP. */
+  readonly allow_http?: boolean | undefined
   /** What the server said about the token at login. */
   readonly role?: string | undefined
   readonly app?: string | undefined
@@ -127,8 +129,12 @@ export function configOf(flags: ClientFlags, env: Env): ClientConfig {
 
 function inContext(given: ClientConfig, context: Context | undefined): ClientConfig {
   if (context === undefined) return given
-  const { name, url, token, ca = '' } = context
-  return { ...given, url, isUrlGiven: true, ca: given.ca || ca, context: { name, token } }
+  const { name, url, token } = context
+  return { ...withTrustOf(context, given), url, isUrlGiven: true, context: { name, token } }
+}
+
+function withTrustOf({ ca = '', allow_http }: Context, given: ClientConfig): ClientConfig {
+  return { ...given, ca: given.ca || ca, allowsHttp: given.allowsHttp || allow_http === true }
 }
 
 /** A URL without a token gets the login for exactly that URL, unless there are several. */
@@ -145,6 +151,6 @@ function withStoredLogin(given: ClientConfig, stored: () => Contexts): ClientCon
   const same = all.contexts.filter(one => one.url === given.url && one.token !== undefined)
   const context = same.length === 1 ? same[0] : same.find(one => one.name === all.current)
   if (context === undefined) return given
-  const { name, token, ca = '' } = context
-  return { ...given, ca: given.ca || ca, context: { name, token, isImplied: true } }
+  const { name, token } = context
+  return { ...withTrustOf(context, given), context: { name, token, isImplied: true } }
 }

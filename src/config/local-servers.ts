@@ -14,13 +14,12 @@ import {
   rmSync,
   statSync,
 } from 'node:fs'
-import { hostname, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import { ignoreCodes } from '../base/errors.ts'
 import { readTextIfExists, replaceFile } from '../base/files/fsync.ts'
-import { isLoopback } from '../base/parse/address.ts'
 import { tryParseJson } from '../base/parse/json-text.ts'
 import * as is from '../base/shape.ts'
+import { isThisHost } from './this-host.ts'
 
 export type ServerRecord = is.Infer<typeof isRecord>
 const isRecord = is.object({
@@ -96,13 +95,6 @@ export function findServer(stateDir: string, url: string): ServerRecord | undefi
   return findServers(stateDir).find(
     record => isWanted(URL.parse(record.url)) || isWanted(URL.parse(record.adminUrl ?? '')),
   )
-}
-
-/** Whether `host` is this machine, so that a token from a local file may be sent to it. */
-export function isThisHost(host: string): boolean {
-  const bare = host.replace(/^\[|\]$/g, '')
-  if (isLoopback(bare) || bare === '0.0.0.0' || bare === '::' || bare === hostname()) return true
-  return Object.values(networkInterfaces()).some(list => list?.some(one => one.address === bare))
 }
 
 function portOf(url: URL): string {

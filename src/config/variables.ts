@@ -638,6 +638,10 @@ const client = {
     defaultText: "the system's",
     help: 'CAs to trust for `https://`, in PEM; the `_FILE` form takes a path',
   },
+  FND_ALLOW_HTTP: {
+    default: 'off',
+    help: 'send tokens to other machines over [plain HTTP](../topics/projects.md#a-server-without-https)',
+  },
 } satisfies Section
 
 export const variableSections = {

@@ -11,12 +11,8 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { readClientConfig } from '../../src/config/config.ts'
-import {
-  announceServer,
-  findServer,
-  findServers,
-  isThisHost,
-} from '../../src/config/local-servers.ts'
+import { announceServer, findServer, findServers } from '../../src/config/local-servers.ts'
+import { isThisHost } from '../../src/config/this-host.ts'
 import { startFixtureServer, startUnreachableServer } from '../cli/fixture-server.ts'
 import { runCli } from '../cli/run-cli.ts'
 

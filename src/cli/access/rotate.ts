@@ -127,7 +127,7 @@ async function send(
     }
     const { code } = Object(cause.cause)
     const wasNotSent = /^(ConnectionRefused|ECONNREFUSED|ENOTFOUND)$|CERT/.test(String(code))
-    return { failure: cause, isRefused: wasNotSent }
+    return { failure: cause, isRefused: wasNotSent || cause.reason === 'usage' }
   }
 }
 

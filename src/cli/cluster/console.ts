@@ -32,7 +32,10 @@ async function openConsole(session: Session, options: { readonly open: boolean }
   if (bound !== undefined && !isLoopback(bound.host)) {
     terminal.note(`the console and the admin API listen on ${printable(describeListen(bound))}`)
   }
-  const opener = options.open ? openerOf(process.platform, host.env) : undefined
+  // The browser would send the link's code, and then the token of its session.
+  const isSafe = client.maySendTokenTo(url)
+  if (!isSafe) terminal.note('warning: the link is plain HTTP, so others can read its session')
+  const opener = options.open && isSafe ? openerOf(process.platform, host.env) : undefined
   if (opener !== undefined && (await launch([...opener, url]))) return
   const life = link.expires_at === null ? '' : '; it works once, within 5 minutes'
   terminal.note(`open this link in a browser${life}`)

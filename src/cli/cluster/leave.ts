@@ -8,7 +8,7 @@ export function addLeave(program: CliCommand): void {
     .option('--force', 'do not wait for running migrations and scheduled commands')
     .option('--no-wait', 'return without waiting for the node to leave')
     .example('fnd leave', 'hand over leadership, finish calls, exit')
-    .example('fnd leave --url http://10.0.0.3:8080', 'remove another node')
+    .example('fnd leave --url https://n3.example.com', 'remove another node')
     .run(async (session, options: { wait?: boolean; force?: boolean }) => {
       const { client, ambientContext: name } = session
       if (name !== undefined) {

@@ -10,7 +10,7 @@ export function addRoute(program: CliCommand): void {
     .description('show on which node the next call would run, and why')
     .argument('<app/fn>', fnArgumentHelp)
     .example('fnd route shop/pay', 'for a call that arrives at this node')
-    .example('fnd route shop/pay --url http://10.0.0.2:8080', 'or at another node')
+    .example('fnd route shop/pay --url https://n2.example.com', 'or at another node')
     .run(async (session, path: string) => {
       const { client } = session
       const { fn } = await requireFn(client, path)

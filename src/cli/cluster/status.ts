@@ -26,7 +26,7 @@ export function addStatus(program: CliCommand): void {
     )
     .option('--strict', 'exit with 6 for any current problem, also an app that is down')
     .example('fnd status', 'exits with 0 if the cluster is healthy')
-    .example('fnd status --url http://10.0.0.2:8080', 'as another node sees it')
+    .example('fnd status --url https://n2.example.com', 'as another node sees it')
     .example('fnd status --ignore disk-low', 'exits with 0 despite that warning')
     .example('fnd status --json', 'for scripts')
     .run(async (session, options: StatusOptions) => {

@@ -44,13 +44,23 @@ export async function findCallee(
   const needsToken = isPrivate || (lacksKey && (await hidesTokens(client)))
   return {
     path: `${app.name}/${fn.name}`,
-    url: endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`,
+    url: safeUrlOf(
+      client,
+      endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`,
+      Boolean(needsToken),
+    ),
     token: needsToken ? client.token : undefined,
     isPaused: Boolean(fn.annotations?.[pausedSetting]),
     isStopped: fn.annotations?.[stoppedSetting] !== undefined,
     mayReadLogs: true,
     needsCredential: isPrivate || Boolean(app.annotations?.[invokeKeySetting]),
   }
+}
+
+/** A server's public URL may be plain HTTP, although the client has a safe way to that server. */
+function safeUrlOf(client: FndClient, url: string, hasToken: boolean): string {
+  if (!hasToken || client.maySendTokenTo(url) || !client.maySendTokenTo(client.callsUrl)) return url
+  return `${client.callsUrl}${url.slice(url.lastIndexOf('/invoke/'))}`
 }
 
 /** An older server would pass the admin token on to the function. */
@@ -63,7 +73,7 @@ async function findByEndpoint(client: FndClient, path: string): Promise<Callee> 
   const found = await client.request('GET /fnd/v1/endpoints/:app/:fn', { app: appName, fn: fnName })
   return {
     path,
-    url: found.invoke_url,
+    url: safeUrlOf(client, found.invoke_url, true),
     token: client.accessToken,
     isPaused: false,
     isStopped: false,

@@ -18,8 +18,10 @@ export function addContexts(program: CliCommand): void {
     .argument('<url>', 'server URL; the token comes from a prompt, standard input or --token')
     .option('--name <name>', "name of the context (default: the URL's host)")
     .option('--ca-file <file>', 'certificate of a private CA to trust (env: FND_CA_FILE)')
+    .option('--allow-http', 'let this context send its token over plain HTTP (env: FND_ALLOW_HTTP)')
     .example('fnd login https://fn.example.com --name prod', 'prompt for the token')
     .example('fnd login https://10.0.0.1 --ca-file ca.pem < token', 'with a private CA')
+    .example('fnd login http://10.0.0.1:8080 --allow-http', 'on a network that you trust')
     .run(async (session, url: string, options: LoginOptions) => {
       await (await import('./login.ts')).login(session, url, options)
       warnOfOverride(session)
@@ -114,8 +116,10 @@ async function logOut(session: Session, given: string | undefined): Promise<void
   if (wanted === undefined) {
     throw new CliError('usage', 'no context is in use', { hint: 'name one; see: fnd context' })
   }
-  const { name, url, ca } = requireContext(all, wanted)
-  const contexts = all.contexts.map(one => (one.name === name ? { name, url, ca } : one))
+  const { name, url, ca, allow_http } = requireContext(all, wanted)
+  const contexts = all.contexts.map(one =>
+    one.name === name ? { name, url, ca, allow_http } : one,
+  )
   await writeContexts(session.host.env, { ...all, contexts })
   await session.print(
     { name, url },

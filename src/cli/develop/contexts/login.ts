@@ -16,10 +16,12 @@ import { readSecret } from '../../apps/secrets.ts'
 import { FndClient, type RouteResponse } from '../../client.ts'
 import { readTextFile } from '../../env-file.ts'
 import type { Session } from '../../session.ts'
+import { isExposed, plainHttpError } from '../../token-fetch.ts'
 
 export interface LoginOptions {
   readonly name?: string
   readonly caFile?: string
+  readonly allowHttp?: boolean
 }
 
 type Identity = Pick<Context, 'role' | 'app' | 'expires_at'>
@@ -30,9 +32,13 @@ export async function login(session: Session, text: string, options: LoginOption
   const { url } = given
   const before = readContexts(host.env)
   const name = contextName(before, url, options.name ?? flags.context)
-  const storedCa = before.contexts.find(one => one.name === name)?.ca
-  const ca = options.caFile === undefined ? given.ca || storedCa : readCa(options.caFile)
-  if (url.startsWith('http:') && !isOnLoopback(url)) {
+  const stored = before.contexts.find(one => one.name === name)
+  const ca = options.caFile === undefined ? given.ca || stored?.ca : readCa(options.caFile)
+  const allowsHttp = Boolean(
+    options.allowHttp || stored?.allow_http === true || (given.allowsHttp && isExposed(url)),
+  )
+  if (isExposed(url)) {
+    if (!allowsHttp) throw plainHttpError(url, 'add --allow-http')
     terminal.note(`warning: ${url} is plain HTTP, so others on the network can read the token`)
   }
   const token = (flags.token ?? (await readSecret(session, `token for ${url}`))).trim()
@@ -42,10 +48,14 @@ export async function login(session: Session, text: string, options: LoginOption
       hint: 'enter only the token: at the prompt, on standard input or with --token',
     })
   }
-  const identity = await identify(new FndClient({ ...given, token, ca: ca ?? '' }, host.machine))
+  const config = { ...given, token, ca: ca ?? '', allowsHttp }
+  const identity = await identify(new FndClient(config, host.machine))
   // Another login may have finished while the prompt waited.
   const others = readContexts(host.env).contexts.filter(one => one.name !== name)
-  const contexts = [...others, { name, url, token, ca, ...identity }]
+  const contexts = [
+    ...others,
+    { name, url, token, ca, allow_http: allowsHttp || undefined, ...identity },
+  ]
   await writeContexts(host.env, { current: name, contexts })
   const { role, app, expires_at } = identity
   const access = [role, app && `for app ${app}`, expires_at && `until ${expires_at}`]

@@ -1,5 +1,6 @@
 import { Argument, InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
+import { configOf } from '../../../config/contexts.ts'
 import { readJwtKey } from '../../../config/legacy.ts'
 import type { Dialect } from '../../../model/settings/settings.ts'
 import { collectValues } from '../../flags/options.ts'
@@ -35,7 +36,12 @@ export function addImport(program: CliCommand): void {
 async function runImport(session: Session, dialect: Dialect, flags: Flags): Promise<void> {
   const { AppCopy } = await import('./copy.ts')
   const token = flags.fromToken ?? (dialect === 'iron' ? await jwtOf(session.host) : undefined)
-  const apps = await readApps({ url: flags.from, token }, name => flags.app?.includes(name) ?? true)
+  // What a context allows is meant for its own server.
+  const { allowsHttp } = configOf({}, session.host.env)
+  const apps = await readApps(
+    { url: flags.from, token, allowsHttp },
+    name => flags.app?.includes(name) ?? true,
+  )
   const missing = flags.app?.find(name => !apps.some(app => app.name === name))
   if (missing !== undefined) throw new CliError('not-found', `${flags.from} has no app ${missing}`)
   const options = { session, dialect, isDryRun: flags.dryRun === true }

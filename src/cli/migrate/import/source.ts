@@ -4,8 +4,9 @@ import { CliError } from '../../../base/cli-error.ts'
 import { parseExact } from '../../../base/parse/json-text.ts'
 import * as is from '../../../base/shape.ts'
 import { messageOf } from '../../server-errors.ts'
+import { fetchWithToken, type Transport } from '../../token-fetch.ts'
 
-export interface Source {
+export interface Source extends Transport {
   readonly url: string
   readonly token: string | undefined
 }
@@ -105,7 +106,8 @@ async function get(source: Source, path: string): Promise<Record<string, unknown
   const { url, token } = source
   const headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
   const signal = AbortSignal.timeout(timeoutMs)
-  const response = await fetch(url + path, { headers, signal }).catch(cause => {
+  const response = await fetchWithToken(url + path, { headers, signal }, source).catch(cause => {
+    if (cause instanceof CliError) throw cause
     throw new CliError('unreachable', `cannot reach ${url}`, { hint: 'check --from', cause })
   })
   const { status } = response
