@@ -1,4 +1,6 @@
 # Prometheus alert rules for fnd. Scrape /metrics of every node with the job name "fnd".
+# Except at the admin address, the job needs a token from `fnd tokens create prometheus --role read`:
+#   authorization: { credentials_file: /etc/prometheus/fnd.token }
 # fnd_warnings counts the warnings of `fnd status`, which shows their details and remedies.
 groups:
   - name: fnd

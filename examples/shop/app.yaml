@@ -20,11 +20,10 @@ functions:
       - source: /products/:id/orders
         methods: [POST]
 
-  # Has no trigger; it runs every night.
+  # Has only a schedule, and so no trigger.
   report:
     code: report.ts
     timeout: 120
-    triggers: []
     schedules:
       nightly: { cron: "0 3 * * *", zone: Europe/Berlin }
 

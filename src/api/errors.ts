@@ -23,7 +23,7 @@ export function errorResponseTo(
   const ofFn = /^\/v[12]\//.test(path) ? inFnWords(error) : error
   const worded = path.startsWith('/fnd/') ? inOwnWords(error) : ofFn
   const usual = errorResponse(worded, { requestId })
-  const api = /^\/(v1|r|tasks|1\/lb)(?:\/|$)/.exec(path)?.[1]
+  const api = /^\/(v1|r|tasks|stats|1\/lb)(?:\/|$)/.exec(path)?.[1]
   if (api === undefined) return usual
   const isV1Refusal = error.code === 'token-invalid' && (api === 'v1' || api === 'tasks')
   const message = isV1Refusal ? v1Refusal : worded.message

@@ -6,7 +6,7 @@ export type MetricsReader = Pick<Metrics, 'scrape' | 'contentType'>
 /** Returns what the sender of the request may see of a scrape. */
 export type MetricsView = (request: Request, text: string) => string
 
-/** Unauthenticated, as in Fn. Metrics name functions but never contain their data. */
+/** Metrics name functions but never contain their data. */
 export function metricsApi(
   metrics: MetricsReader,
   view: MetricsView = (_, text) => text,

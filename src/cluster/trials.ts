@@ -41,6 +41,7 @@ type PeerTrial = Omit<Trial, 'servesHttp'> & { readonly isApp: boolean }
 
 const isTrial = is.objectOf<PeerTrial>({
   isApp: is.boolean,
+  takesOnlyEvents: is.optional(is.boolean),
   status: is.optional(is.number),
   runtime: is.optional(is.text),
   node: is.optional(is.text),

@@ -239,6 +239,8 @@ export interface Instance {
   readonly tcp?: TcpPorts | undefined
   /** The code is an HTTP server with routes of its own, and not a function's handler. */
   readonly servesHttp?: boolean
+  /** The code is a Worker that has handlers for schedules or queues, but no `fetch`. */
+  readonly takesOnlyEvents?: boolean | undefined
   /** Set if fnd had several ports to choose from. */
   readonly portChoice?: PortChoice | undefined
   /** The status with which a web service responded while it started, if it got a request. */

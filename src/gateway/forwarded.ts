@@ -3,6 +3,7 @@
  * proxies (RFC 7239 and X-Forwarded-*). Pure.
  */
 import type { HttpRequest } from '../http/server/request.ts'
+import { isClaim } from './claims.ts'
 
 export const forwardedNames = [
   'x-forwarded-for',
@@ -11,6 +12,19 @@ export const forwardedNames = [
   'forwarded',
   'x-real-ip',
 ] as const
+
+export function isForwardingHeader(name: string): boolean {
+  return isClaim(name) || forwardedNames.some(one => one === name)
+}
+
+/** Whether a request shows that a proxy has relayed it, so that its sender may be anyone. */
+export function isRelayed({ headers }: HttpRequest): boolean {
+  let isFound = false
+  headers.forEach((_, name) => {
+    isFound ||= name === 'via' || isForwardingHeader(name)
+  })
+  return isFound
+}
 
 /** The forwarding headers of a request, as received. */
 export type ForwardedHeaders = { readonly [name in (typeof forwardedNames)[number]]?: string }
@@ -95,17 +109,13 @@ export function callerFrom(
   const isPublic = publicUrl.toLowerCase() === `https://${host.toLowerCase()}`
   const scheme = isTls === true || isPublic ? 'https' : 'http'
   const own = { 'x-forwarded-proto': scheme, 'x-forwarded-host': host, 'x-real-ip': peer }
-  if (isProxy === undefined) {
-    // No header is trusted, but earlier addresses are passed on, as between proxies.
+  if (isSibling) {
     const before = received['x-forwarded-for']
     const addresses = before === undefined ? peer : `${before}, ${peer}`
     const headers = { ...own, ...received, 'x-forwarded-for': addresses }
-    if (isSibling) return { scheme, host, headers, isSibling }
-    // Some frameworks prefer `Forwarded`, so its last element must be true as well.
-    if (headers.forwarded) headers.forwarded += `, for=${peer.includes(':') ? `"[${peer}]"` : peer}`
-    return { scheme, host, headers: { ...headers, 'x-real-ip': peer } }
+    return { scheme, host, headers, isSibling }
   }
-  if (!isProxy(peer)) return { scheme, host, headers: { ...own, 'x-forwarded-for': peer } }
+  if (!isProxy?.(peer)) return { scheme, host, headers: { ...own, 'x-forwarded-for': peer } }
   const trusted = (name: keyof ForwardedHeaders) =>
     proxyHeaders.includes(name) ? received[name]?.split(',') : undefined
   return callerBehind(trusted, peer, { scheme, host }, isProxy)

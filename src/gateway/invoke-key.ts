@@ -16,6 +16,11 @@ export interface CallTokens extends TokenFinder {
    * Throws `FndError` for one that is revoked, lacks the right, or cannot be confirmed.
    */
   callerOf(presented: string, appName: string, request: HttpRequest): string | undefined
+  /**
+   * Whether the request has a token that may call the app, or needs none because authentication is
+   * off. Throws `FndError` for a token that is revoked or cannot be confirmed.
+   */
+  hasCallToken(request: HttpRequest, appName: string): boolean
 }
 
 /** No token has this name. */
@@ -48,6 +53,13 @@ export function checkInvokeKey(
     'call-key-required',
     isPrivate(fn.annotations) ? { message: privateMessage } : {},
   )
+}
+
+/** Whether the caller is no visitor. Throws as `hasCallToken` does. */
+export function hasCredential({ app }: FnRoute, request: HttpRequest, tokens: CallTokens): boolean {
+  const isKey = (text: string) => isInvokeKeyValid(app.annotations, text)
+  if (requiresInvokeKey(app.annotations) && credentialsOf(request.headers).some(isKey)) return true
+  return tokens.hasCallToken(request, app.name)
 }
 
 /** Both credentials of a call, since a token may accompany an invoke key. */

@@ -1,4 +1,7 @@
-/** POST /invoke/:fn_id: calls by id. The headers of http-stream are passed through unchanged. */
+/**
+ * POST /invoke/:fn_id: calls by id. The headers of http-stream are passed through unchanged, unless
+ * the call is a visitor's and becomes a request to a trigger.
+ */
 
 import { Elysia, t } from 'elysia'
 import { FndError } from '../base/errors.ts'
@@ -7,31 +10,24 @@ import type { FnResponse } from '../http/client/exchange.ts'
 import { connectionOptionsIn, isHopByHop } from '../http/headers.ts'
 import { type HttpRequest, noteCallee } from '../http/server/request.ts'
 import type { AnyResponse } from '../http/server/response.ts'
-import type { FnRoute, Routes } from '../store/state/state.ts'
+import type { FnRoute } from '../store/state/state.ts'
 import { invokeDetail } from '../wire/other-routes.ts'
-import {
-  type CallPlan,
-  type CallRoute,
-  type CallRouteDeps,
-  handleCall,
-  handleRoutedCall,
-  type RouteCounter,
-} from './call-handler.ts'
+import { type CallPlan, type CallRoute, handleCall, handleRoutedCall } from './call-handler.ts'
+import type { GatewayDeps } from './deps.ts'
 import { type FastPath, pathStart } from './fast-path.ts'
-import { type CallTokens, checkInvokeKey } from './invoke-key.ts'
-import type { RateLimits } from './rate-limits.ts'
+import { checkInvokeKey } from './invoke-key.ts'
 import { IncomingHead } from './request-headers.ts'
 import { responseFrom } from './response-body.ts'
 import { CallResponseHeaders, type HeaderPairs } from './response-headers.ts'
-import { type VersionAt, withoutVersion } from './version-url.ts'
-
-export interface GatewayDeps extends CallRouteDeps<FnRoute> {
-  readonly routes: Routes
-  readonly tokens: CallTokens
-  readonly rateLimits: Pick<RateLimits, 'take'>
-  readonly versionAt: VersionAt
-  readonly counterOf: (method: string, path: string) => RouteCounter
-}
+import { planAdmittedCall } from './triggers.ts'
+import { withoutVersion } from './version-url.ts'
+import {
+  addressForVisitor,
+  isVisitorById,
+  linesInVisitorsBatch,
+  markAsVisitors,
+  type VisitorDeps,
+} from './visitors.ts'
 
 export function invokeApi(deps: GatewayDeps) {
   const counter = deps.counterOf('POST', '/invoke/:fn_id')
@@ -66,7 +62,23 @@ function plan(deps: GatewayDeps, request: HttpRequest, fnId: string): CallPlan<F
   if (current === undefined) throw new FndError('fn-not-found')
   noteCallee(request, current)
   const route = deps.versionAt(current, fnId)
-  deps.rateLimits.take(route, request, checkInvokeKey(route, request, deps.tokens))
+  const credential = checkInvokeKey(route, request, deps.tokens)
+  const isVisitor = credential === undefined && isVisitorById(deps, request, route)
+  const address = isVisitor ? addressForVisitor(deps, request, route) : undefined
+  deps.rateLimits.take(route, request, credential)
+  const planned =
+    address === undefined
+      ? planDirectCall(deps, request, route)
+      : planAdmittedCall(deps, request, address.found, address.basePath, address.url)
+  if (isVisitor && planned.head.isDetached) markAsVisitors(planned.head)
+  return planned
+}
+
+function planDirectCall(
+  deps: GatewayDeps,
+  request: HttpRequest,
+  route: FnRoute,
+): CallPlan<FnRoute> {
   const head = new IncomingHead(request.headers, deps.tokens)
   if (!deps.callers.mayChooseUrl) head.dropClaimedUrl()
   if (head.forwarded !== undefined) {
@@ -74,6 +86,24 @@ function plan(deps: GatewayDeps, request: HttpRequest, fnId: string): CallPlan<F
     head.forward(deps.callers.of(request, host, head.forwarded))
   }
   return { route, head, trigger: undefined }
+}
+
+export type BatchDeps = VisitorDeps & Pick<GatewayDeps, 'callers'>
+
+/**
+ * Makes each call of a visitor's batch what it would be as a single call. Undefined for a caller
+ * with a credential. Throws `FndError` if the visitor may not call the function.
+ */
+export function rewriterOfBatch(
+  deps: BatchDeps,
+  request: HttpRequest,
+  route: FnRoute,
+): ((lines: string) => string) | undefined {
+  if (!isVisitorById(deps, request, route)) return undefined
+  const address = addressForVisitor(deps, request, route)
+  const planned =
+    address && planAdmittedCall(deps, request, address.found, address.basePath, address.url)
+  return lines => linesInVisitorsBatch(lines, planned?.trigger)
 }
 
 function respond(call: FinishedCall, fnResponse: FnResponse, method: string): AnyResponse {

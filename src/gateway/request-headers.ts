@@ -1,7 +1,7 @@
 /** Sorts a caller's headers into those that fnd acts on and those that the function gets. */
 import { connectionOptions, hopByHopNames } from '../http/headers.ts'
 import type { HeaderReader } from '../http/server/request.ts'
-import { checkedClaim, claimNames } from './claims.ts'
+import { checkedClaim, claimNames, claimPrefix } from './claims.ts'
 import { type Caller, type ForwardedHeaders, forwardedNames } from './forwarded.ts'
 
 type Special =
@@ -11,6 +11,8 @@ const special: ReadonlyMap<string, Special> = new Map([
   ...hopByHopNames.map(name => [name, 'hop'] as const),
   ...forwardedNames.map(name => [name, 'forwarded'] as const),
   ...claimNames.map(name => [name, 'claim'] as const),
+  // Only fnd knows the path below which a function is mounted.
+  ['x-forwarded-prefix', 'hop'],
   ['te', 'te'],
   ['fn-invoke-type', 'kind'],
   ['content-length', 'length'],
@@ -29,7 +31,7 @@ const reserved = new RegExp(
     'fnd-(?:attempt|schedule|schedule-.*|scheduled-at|source-.*|params|prefix|ticket|url)',
     'fn-(?:call-id|deadline)',
     'fnd-client-address',
-    'x-forwarded-prefix',
+    `${claimPrefix}.*`,
     ...forwardedNames,
     ...claimNames,
   ].join('|')})$`.replaceAll('-', '[-_]'),
@@ -115,7 +117,8 @@ export class IncomingHead {
   #read(name: string, value: string): boolean {
     switch (special.get(name)) {
       case undefined:
-        return !isReserved(name)
+        if (!isReserved(name)) return true
+        return name.startsWith(claimPrefix) && !name.includes('_') && this.#holdClaim(name, value)
       case 'length':
         this.length = Number(value)
         return true
@@ -131,10 +134,7 @@ export class IncomingHead {
         this.forwarded = { ...this.forwarded, [name]: value }
         return false
       case 'claim':
-        this.forwarded ??= {}
-        this.#claims ??= []
-        this.#claims.push([name, value])
-        return false
+        return this.#holdClaim(name, value)
       case 'explain':
         this.isExplained = value !== '0'
         return false
@@ -143,6 +143,14 @@ export class IncomingHead {
       case 'hop':
         return false
     }
+  }
+
+  /** Holds a header back until `forward` knows who has sent it. */
+  #holdClaim(name: string, value: string): false {
+    this.forwarded ??= {}
+    this.#claims ??= []
+    this.#claims.push([name, value])
+    return false
   }
 }
 

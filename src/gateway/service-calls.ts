@@ -4,8 +4,8 @@ import { clientAddress, type HttpRequest, noteCallee } from '../http/server/requ
 import type { Handler } from '../http/server/response.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { handleCall, type Planned } from './call-handler.ts'
+import type { GatewayDeps } from './deps.ts'
 import { Callers } from './forwarded.ts'
-import type { GatewayDeps } from './invoke.ts'
 import { planAdmittedCall, respondToTrigger } from './triggers.ts'
 
 /**

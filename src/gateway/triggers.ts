@@ -13,15 +13,22 @@ import { isPrivate, keepPrefixSetting } from '../model/settings/settings.ts'
 import type { FnRoute, FoundRoute } from '../store/state/state.ts'
 import { triggerDetail as detail } from '../wire/other-routes.ts'
 import { isPreflight, privatePreflight } from './browsers.ts'
-import { type CallRoute, handleCall, handleRoutedCall, type Planned } from './call-handler.ts'
+import {
+  type CallPlan,
+  type CallRoute,
+  handleCall,
+  handleRoutedCall,
+  type Planned,
+} from './call-handler.ts'
+import type { GatewayDeps } from './deps.ts'
 import { type FastPath, pathStart } from './fast-path.ts'
-import type { GatewayDeps } from './invoke.ts'
 import { checkInvokeKey } from './invoke-key.ts'
 import { checkVisitor } from './password-prompt.ts'
 import { IncomingHead } from './request-headers.ts'
 import { responseFrom } from './response-body.ts'
 import { CallResponseHeaders, type HeaderPairs } from './response-headers.ts'
 import { withoutVersion } from './version-url.ts'
+import { isVisitor, markAsVisitors } from './visitors.ts'
 
 export function triggerCallsApi(deps: GatewayDeps) {
   // Clients choose the method, so all methods share one counter.
@@ -100,7 +107,19 @@ export function planTriggerCall(
   // API v1 has a challenge of its own.
   const check = basePath.startsWith('/r/') ? checkInvokeKey : checkVisitor
   deps.rateLimits.take(route, request, check(route, request, deps.tokens))
-  return planAdmittedCall(deps, request, found, basePath)
+  const plan = planAdmittedCall(deps, request, found, basePath)
+  const isCallersChoice = plan.head.isDetached && !isQueuedByOwner(route, request)
+  if (isCallersChoice && isVisitor(deps, request, route)) markAsVisitors(plan.head)
+  return plan
+}
+
+/** A browser needs the function's own response to its preflight. */
+function isQueuedByOwner({ fn }: FnRoute, request: HttpRequest): boolean {
+  return (
+    fn.annotations[asyncSetting] === 'true' &&
+    policyOf(fn.annotations).asyncMethods?.includes(request.method) !== false &&
+    !isPreflight(request)
+  )
 }
 
 /** For a request that has passed the checks of its credential and its rate. */
@@ -109,16 +128,13 @@ export function planAdmittedCall(
   request: HttpRequest,
   found: FoundRoute,
   basePath: string,
-): Planned<FnRoute> {
+  requestUrl = request.url,
+): CallPlan<FnRoute> {
   const { route, parameters } = found
   const { method, headers } = request
   const head = new IncomingHead(headers, tokens)
-  // A browser needs the function's own response to its preflight.
-  head.isDetached ||=
-    route.fn.annotations[asyncSetting] === 'true' &&
-    policyOf(route.fn.annotations).asyncMethods?.includes(method) !== false &&
-    !isPreflight(request)
-  let { url } = request
+  head.isDetached ||= isQueuedByOwner(route, request)
+  let url = requestUrl
   if (head.forwarded === undefined && callers.isPlain) {
     const address = callers.addressOf(request)
     head.fields.push('x-forwarded-for', address, 'x-real-ip', address)

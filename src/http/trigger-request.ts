@@ -1,6 +1,8 @@
 /** A caller's request to a trigger, and its header lines in Fn's http-stream contract. */
 
 export const callerPrefix = 'fn-http-h-'
+/** Marks a queued call that a caller without a credential has chosen to queue. */
+export const visitorHeader = 'fnd-visitor'
 
 export interface TriggerRequest {
   readonly method: string

@@ -1,6 +1,6 @@
 /**
  * Lists and aborts the TCP sockets of the calling thread's network namespace, as `ss` does with
- * sock_diag(7). Both functions throw `SyscallError`.
+ * sock_diag(7). All functions throw `SyscallError`.
  */
 import { closeSync } from 'node:fs'
 import { constants } from 'node:os'
@@ -22,7 +22,7 @@ export interface TcpSocket {
 /** The size of `struct inet_diag_sockid`, and where it has its fields. */
 const id = { bytes: 48, localPort: 0, remotePort: 2, localHost: 4, remoteHost: 20, cookie: 40 }
 /** Where `struct inet_diag_msg` has its fields. */
-const response = { state: 1, id: 4, inode: 68 }
+const response = { state: 1, id: 4, uid: 64, inode: 68 }
 const mappedPrefix = Buffer.from('00000000000000000000ffff', 'hex')
 
 /** Returns the listeners and the IPv4 connections, apart from those in TIME_WAIT. */
@@ -33,6 +33,20 @@ export function listTcpSockets(): TcpSocket[] {
     const query = queryOf(family, Buffer.alloc(id.bytes))
     const message = encodeRequest(kernel.SOCK_DIAG_BY_FAMILY, kernel.NLM_F_DUMP, query)
     return dump(fd, 'sock_diag', message).flatMap(body => decodeSocket(family, body) ?? [])
+  })
+}
+
+/** Returns the uids that have made connections from `localPort` to `remotePort`. */
+export function ownersOfTcpSockets(localPort: number, remotePort: number): number[] {
+  using resources = new DisposableStack()
+  const fd = resources.adopt(openNetlink(kernel.NETLINK_SOCK_DIAG), closeSync)
+  const socket = Buffer.alloc(id.bytes)
+  socket.writeUInt16BE(localPort, id.localPort)
+  socket.writeUInt16BE(remotePort, id.remotePort)
+  return [kernel.AF_INET, kernel.AF_INET6].flatMap(family => {
+    const query = queryOf(family, socket)
+    const message = encodeRequest(kernel.SOCK_DIAG_BY_FAMILY, kernel.NLM_F_DUMP, query)
+    return dump(fd, 'sock_diag', message).map(body => body.readUInt32LE(response.uid))
   })
 }
 

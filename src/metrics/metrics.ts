@@ -1,6 +1,6 @@
 /**
  * All metrics of a node. Counting is negligible (see `FnMetrics`), but a scrape costs time in
- * proportion to the number of series, and `/metrics` needs no token. So concurrent scrapes share
+ * proportion to the number of series, and any local process may ask. So concurrent scrapes share
  * one result, which is cached long enough that scraping takes at most a tenth of the time.
  */
 

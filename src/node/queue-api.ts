@@ -56,7 +56,7 @@ export function queueApi(deps: QueueApiDeps) {
     enqueue: acceptor.enqueue.bind(acceptor),
     features: [
       callApi(apiDeps),
-      batchApi(apiDeps, catchUp),
+      batchApi({ ...apiDeps, routes, callers, tokens: guard }, catchUp),
       callsAdminApi(apiDeps),
       inputApi({ ...apiDeps, intake, limits: config.limits }),
       backlogsApi(apiDeps),

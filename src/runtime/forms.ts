@@ -42,12 +42,15 @@ type Handle = (call: Call) => unknown
 export type Form = HandlerForm | ServerForm
 export type HandlerForm = CallForm | PlainForm
 
-/** A handler that fnd calls as `runtime-protocol.ts` says. An `app` has routes of its own. */
+/**
+ * A handler that fnd calls as `runtime-protocol.ts` says. An `app` has routes of its own, and
+ * `events` is a Worker without `fetch`.
+ */
 interface CallForm {
   readonly handle: Handle
   /** Applied to the awaited result of `handle`, unless that is already a response for fnd. */
   readonly encode?: (result: unknown) => Response
-  readonly kind: 'function' | 'app'
+  readonly kind: 'function' | 'app' | 'events'
 }
 
 /** A framework's app, which fnd calls like any other web server. */
@@ -337,7 +340,7 @@ function workerForm(handlers: WorkerHandlers, deps: FormDeps, view: UrlView): Fo
   if (!hasEvents) return web
   const callEvent = eventsCaller(handlers, deps.env, executionContext)
   const handle: Handle = call => callEvent(call) ?? web.handle(call)
-  return { ...web, handle }
+  return { ...web, handle, kind: handlers.fetch === undefined ? 'events' : web.kind }
 }
 
 /** The third argument of a Worker's `fetch`. */

@@ -10,7 +10,7 @@ import type { RequestListener, Server, ServerResponse } from 'node:http'
 import type { ListenOptions } from 'node:net'
 import { dirname, join } from 'node:path'
 import { admits, admitsNode, recalledResponse } from './admission.ts'
-import { peerOf, withOriginalUrl } from './caller.ts'
+import { peerOf, socketOfVisitor, withOriginalUrl } from './caller.ts'
 import { catchHandlerErrors, serverPrototypes } from './node-errors.ts'
 
 const socketName = 'http.sock'
@@ -179,15 +179,20 @@ export class ServerInterceptor {
       if (event !== 'request' && event !== 'upgrade') return emit(event, ...args)
       const [request, response] = args as [
         { headers: Record<string, string>; rawHeaders: string[]; socket: { destroy(): void } },
-        { once(event: string, then: () => void): void },
+        { socket: unknown; once(event: string, then: () => void): void },
       ]
       if (!admitsNode(request)) {
         request.socket.destroy()
         return true
       }
       const callId = request.headers['fn-call-id'] ?? ''
-      const value = peerOf(request.headers['x-forwarded-for'])
-      Object.defineProperty(request.socket, 'remoteAddress', { value, configurable: true })
+      const socket = socketOfVisitor(request.socket, peerOf(request.headers['x-forwarded-for']))
+      if (socket !== request.socket) {
+        // `client` is Node's deprecated name for the socket.
+        Object.assign(request, { socket, client: socket })
+        if (event === 'upgrade') args[1] = socket
+        else response.socket = socket
+      }
       response.once('close', () => onCallFinished(callId))
       return calls.run(callId, emit, event, ...args)
     }

@@ -5,6 +5,7 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { join } from 'node:path'
 import { builtins } from '#builtins'
 import type { CookieInit } from './builtins.ts'
+import { peerOf } from './caller.ts'
 import { textOrBytesOf } from './input.ts'
 
 type Call = (...args: unknown[]) => unknown
@@ -174,7 +175,7 @@ function addRequestHelpers(request: IncomingMessage): void {
     return sent.includes(type.replaceAll('*', '')) && type
   })
   lazily('originalUrl', () => request.url)
-  lazily('ip', () => request.socket.remoteAddress)
+  lazily('ip', () => peerOf(request.headers['x-forwarded-for']?.toString()))
   lazily('protocol', () => originalUrl().protocol.slice(0, -1))
   lazily('hostname', () => originalUrl().hostname)
   lazily('cookies', () => {

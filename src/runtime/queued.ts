@@ -3,6 +3,7 @@
  * from every incoming request, so a synchronous call cannot pass for one.
  */
 import { timeOfId } from '../base/ids.ts'
+import { visitorHeader } from '../http/trigger-request.ts'
 import type { Call } from './call.ts'
 import { inputFrom } from './input.ts'
 
@@ -13,6 +14,8 @@ export interface QueuedCall {
   readonly attempt: number
   /** The call has a method and a path: it came through a trigger, or its schedule names them. */
   readonly isHttp: boolean
+  /** A visitor has chosen to queue the call, so no handler for messages may get it. */
+  readonly isVisitors: boolean
   /** Undefined for an HTTP request, even if a schedule sent it. */
   readonly schedule: ScheduledStart | undefined
 }
@@ -35,7 +38,8 @@ export function queuedCallOf(call: Call): QueuedCall | undefined {
   const cron = headers.get('fnd-schedule-cron') ?? ''
   const atMs = Date.parse(headers.get('fnd-scheduled-at') ?? '')
   const schedule = name === null || isHttp ? undefined : { name, cron, atMs }
-  return { id, acceptedMs: timeOfId(id), attempt: Number(attempt), isHttp, schedule }
+  const isVisitors = call.header(visitorHeader) !== null
+  return { id, acceptedMs: timeOfId(id), attempt: Number(attempt), isHttp, isVisitors, schedule }
 }
 
 /** As `inputFrom`, but JSON is also found under the text types that `curl` and `fetch` assume. */

@@ -86,7 +86,12 @@ function listenerOf(env: Readonly<Record<string, string | undefined>>): string {
 }
 
 /** The name of the socket selects the protocol that fnd uses (`listener.ts`). */
-const socketNames = { function: '.fnd-fn.sock', app: '.fnd-app.sock', plain: 'http.sock' } as const
+const socketNames = {
+  function: '.fnd-fn.sock',
+  app: '.fnd-app.sock',
+  events: '.fnd-events.sock',
+  plain: 'http.sock',
+} as const
 const ownSocketName = socketNames.function
 
 function installHandlers(calls: Calls): void {

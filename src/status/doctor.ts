@@ -181,7 +181,7 @@ function adminAddressCheck(config: Config, addresses: OpenAddresses): Check {
   return {
     name,
     status: 'warn',
-    note: `whoever can reach apps on port ${port} also reaches the admin API and /metrics`,
+    note: `whoever can reach apps on port ${port} also reaches the admin API`,
     hint: 'move them to a private address, such as FND_ADMIN_LISTEN=127.0.0.1:9000',
   }
 }

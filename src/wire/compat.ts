@@ -223,7 +223,7 @@ export const compatRoutes = {
     },
     'GET /stats': {
       summary: 'Count queued, running and finished calls',
-      note: 'These are the [call counts](../fn/api-v1.md#calls) of IronFunctions.',
+      note: 'These are the [call counts](../fn/api-v1.md#calls) of IronFunctions. Access is as for `/metrics`.',
       response: json(() =>
         t.Object({ Queue: t.Number(), Running: t.Number(), Complete: t.Number() }),
       ),

@@ -272,7 +272,7 @@ export const statusRoutes = {
     },
     'GET /metrics': {
       summary: 'Get metrics in the Prometheus text format',
-      note: 'See [Metrics](metrics.md).',
+      note: 'See [Metrics](metrics.md), and [who needs no token](../topics/access.md#who-gets-the-metrics).',
       response: bytes('text/plain'),
     },
   }),

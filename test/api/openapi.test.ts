@@ -48,7 +48,7 @@ function allInstances() {
     enqueue: () => Promise.reject(new Error('no call is detached here')),
     newCallId: () => '',
     unexpected: () => new Response(null, { status: 500 }),
-    tokens: { holdsToken: () => false, callerOf: () => undefined },
+    tokens: { holdsToken: () => false, callerOf: () => undefined, hasCallToken: () => false },
     rateLimits: { take: () => undefined },
     counterOf: () => ({ request: () => undefined, response: () => undefined }),
   }
@@ -126,12 +126,12 @@ test('reads of replicated state document the consistency parameters', async () =
   }
 })
 
-test('public routes work without the token, and logs do not', async () => {
+test('public routes work without the token, and logs and metrics do not', async () => {
   await using api = await openApi(allInstances())
   const status = async (path: string) =>
     (await api.call('GET', path, undefined, { isAnonymous: true })).status
   expect(await status('/healthz')).toBe(200)
-  expect(await status('/metrics')).toBe(200)
+  expect(await status('/metrics')).toBe(401)
   expect(await status('/version')).toBe(200)
   expect(await status('/t/app/%ff')).toBe(404)
   expect(await status('/fnd/v1/fns/f/logs')).toBe(401)

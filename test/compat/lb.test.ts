@@ -141,7 +141,16 @@ test('--shutdown-timeout limits the drain', async () => {
   expect([await lb.stop('SIGQUIT'), await call]).toEqual([0, 'cut'])
 })
 
-test('requests and responses pass unchanged', async () => {
+test('the forwarding headers of a trusted proxy are passed on', async () => {
+  await lb[Symbol.asyncDispose]()
+  lb = new Fnd({ FND_TOKEN: token, FND_TRUSTED_PROXIES: '127.0.0.1' })
+  await start([a])
+  a.handle = ({ headers }) => new Response(headers.get('x-forwarded-for'))
+  const response = await fetch(lb.url, { headers: { 'x-forwarded-for': '192.0.2.1' } })
+  expect(await response.text()).toBe('192.0.2.1, 127.0.0.1')
+})
+
+test('requests and responses pass unchanged, except for forwarding headers', async () => {
   await start([a])
   let seen = {}
   const packed = Buffer.from(Bun.gzipSync('text'))
@@ -162,7 +171,7 @@ test('requests and responses pass unchanged', async () => {
   expect(seen).toEqual({
     url: 'http://fn.test/r/a%2Fb?q=1',
     host: 'fn.test',
-    'x-forwarded-for': '192.0.2.1, 127.0.0.1',
+    'x-forwarded-for': '127.0.0.1',
   })
   expect(reply).toMatchObject({ status: 302, body: packed.toString('latin1') })
   expect(reply.headers.filter(([name]) => name === 'set-cookie')).toHaveLength(2)

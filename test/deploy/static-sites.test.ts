@@ -279,7 +279,7 @@ test.each([
 
 test('requests count as calls, can be queued, and start nothing', async () => {
   expect(await get('/', {}, 'POST')).toMatchObject({ status: 405, headers: { allow: 'GET, HEAD' } })
-  expect(await work.get(`/invoke/${fnId}`, { method: 'POST' })).toBe('home')
+  expect(await work.invoke(`/invoke/${fnId}`)).toBe('home')
   const { location = '' } = (await get('/about', { 'fn-invoke-type': 'detached' })).headers
   const { pathname } = new URL(location, node.url)
   await until(async () => (await work.get(pathname)).includes('"done"'), 'the call succeeds')

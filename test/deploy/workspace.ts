@@ -57,6 +57,11 @@ export class Workspace extends BaseWorkspace<CliOptions> {
   }
 
   /** Returns the body of a successful response, or else the status. */
+  /** Calls a function by its id, with the admin token. Returns what `get` does. */
+  invoke(url: string): Promise<string> {
+    return this.get(url, { method: 'POST', headers: { 'fnd-invoke-key': this.#server.token } })
+  }
+
   async get(url: string, init?: RequestInit): Promise<string> {
     const response = await fetch(new URL(url, this.#server.url), init)
     const text = await response.text()

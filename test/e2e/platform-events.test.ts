@@ -18,6 +18,8 @@ async function deploy(name: string, code: string) {
   return { url, invoke: `${fnd.url}/invoke/${id}` }
 }
 
+const withToken = () => ({ 'fnd-invoke-key': fnd.token })
+
 async function runSchedule(name: string): Promise<string> {
   await command(fnd, 'schedules', 'add', `default/${name}`, '@yearly')
   const id = (await command(fnd, 'schedules', 'run', `default/${name}`)).trim()
@@ -34,9 +36,9 @@ test("the manual's Worker without fetch runs its schedule and its messages", asy
     async () => /cleaning up at 2\d{3}-/.test(await command(fnd, 'logs', 'default/jobs')),
     'scheduled() has logged its time',
   )
-  const ready = await enqueue(invoke, { isReady: true })
+  const ready = await enqueue(invoke, { isReady: true }, withToken())
   expect((await waitForResult(fnd, ready)).state).toBe('done')
-  const early = await enqueue(url, { isReady: false })
+  const early = await enqueue(url, { isReady: false }, withToken())
   await until(async () => (await stateOf(fnd, early)).state === 'delayed', 'the retry is planned')
   expect((await stateOf(fnd, early)).attempts).toMatchObject([{ status: 503 }])
 })
@@ -62,10 +64,12 @@ test('headers of a caller do not get past fetch', async () => {
   const byId = await (await fetch(invoke, { method: 'POST', headers })).arrayBuffer()
   expect(Buffer.from(Bun.gunzipSync(byId)).toString()).toBe('fetch for 127.0.0.1')
 
-  const resultOf = async (target: string) =>
-    (await fetch(`${(await enqueue(target, '', claims)).location}/response?wait=40`)).text()
+  const resultOf = async (target: string, more = {}) => {
+    const { location } = await enqueue(target, '', { ...claims, ...more })
+    return (await fetch(`${location}/response?wait=40`)).text()
+  }
   expect(await resultOf(url)).toBe('fetch for 127.0.0.1')
-  expect(await resultOf(invoke)).toBe('')
+  expect(await resultOf(invoke, withToken())).toBe('')
   expect((await runSchedule('site')).trim()).toBe('')
 })
 

@@ -13,7 +13,7 @@ const sent = {
 const isProxy = (address: string): boolean => address === peer
 
 test.each<[string, Partial<CallerRules>, (string | undefined)[]]>([
-  ['a visitor', {}, [peer, peer, undefined, `for=a, for=${peer}`]],
+  ['a visitor', {}, [peer, peer, undefined, undefined]],
   ['a visitor beside a proxy', { isProxy: () => false }, [peer, peer, undefined, undefined]],
   ['a trusted proxy', { isProxy }, [listed, listed, '8443', undefined]],
   [
@@ -36,9 +36,21 @@ test.each([
   ['wl-proxy-client-ip', [peer]],
   ['x-appengine-user-ip', [peer]],
   ['cloudfront-viewer-address', []],
+  ['x-forwarded-user', []],
+  ['x-forwarded_user', []],
+  ['x-original-url', []],
 ])('a visitor cannot claim an address with %s', (name, expected) => {
   const rules = { isProxy: undefined, proxyHeaders: [], publicUrl: '' }
   const head = new IncomingHead(new Headers({ [name]: claimed }))
   head.forward(callerFrom(head.forwarded ?? {}, peer, 'shop.example', rules))
   expect(head.fields.filter((_, at) => head.fields[at - 1] === name)).toEqual(expected)
+})
+
+test('a trusted proxy may send any X-Forwarded- header except the prefix', () => {
+  const rules = { isProxy, proxyHeaders: [], publicUrl: '' }
+  const given = { 'x-forwarded-user': 'ada', 'x-forwarded-prefix': '/other' }
+  const head = new IncomingHead(new Headers(given))
+  head.forward(callerFrom(head.forwarded ?? {}, peer, 'shop.example', rules))
+  expect(head.fields).toContain('ada')
+  expect(head.fields).not.toContain('/other')
 })

@@ -4,7 +4,7 @@ import type { CallRequest } from '../../src/exec/calls/active-call.ts'
 import { Callers } from '../../src/gateway/forwarded.ts'
 import { invokeFastPath } from '../../src/gateway/invoke.ts'
 import { triggerFastPath } from '../../src/gateway/triggers.ts'
-import type { App, Fn } from '../../src/model/objects.ts'
+import type { App, Fn, Trigger } from '../../src/model/objects.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
 
 const app = { id: 'A1', name: 'shop', annotations: {} } as unknown as App
@@ -16,6 +16,8 @@ const parts = {
     appByName: (name: string) => (name === 'shop' ? app : undefined),
     fnBySource: (_: App, source: string) => (source === '/buy' ? route : undefined),
     fnByPath: () => undefined,
+    triggersOf: () => [{ source: '/buy' } as Trigger],
+    clusterVersion: 13,
     hasHosts: false,
     isHost: () => false,
     redirectOf: () => undefined,
@@ -36,7 +38,7 @@ const parts = {
     failed.push(error)
     return new Response(null, { status: 500 })
   },
-  tokens: { holdsToken: () => false, callerOf: () => undefined },
+  tokens: { holdsToken: () => false, callerOf: () => undefined, hasCallToken: () => false },
   rateLimits: { take: () => undefined },
   counterOf: () => ({ request: () => undefined, response: () => undefined }),
 }

@@ -91,13 +91,13 @@ test('with trusted proxies configured, headers from other addresses are ignored'
   })
 })
 
-test('without trusted proxies, claimed addresses precede the real one and change no URL', () => {
+test('without trusted proxies, fnd replaces what the client claims', () => {
   const said = { 'x-forwarded-for': '1.1.1.1', 'x-forwarded-proto': 'https' }
   const rules = { isProxy: undefined }
   expect(seen(said, '203.0.113.9', rules)).toMatchObject({
     url: 'http://inner:8080',
-    from: '1.1.1.1, 203.0.113.9',
-    headers: { 'x-forwarded-proto': 'https' },
+    from: '203.0.113.9',
+    headers: { 'x-forwarded-proto': 'http' },
   })
 })
 

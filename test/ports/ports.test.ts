@@ -86,7 +86,7 @@ test("a project's database starts first, and only its own changes restart it", a
   const { address } = db.tcp[0]
   const first = await ask(address)
   expect(first).toEndWith('[m]')
-  expect(await user.get(db.invoke_url, { method: 'POST' })).toBe('404')
+  expect(await user.invoke(db.invoke_url)).toBe('404')
   expect(await user.get('/t/shop/web/')).toBe('backend\n')
   await until(async () => (await user.ok('logs shop/web')).includes('port 9000 was moved'))
 

@@ -3,7 +3,8 @@ import { type AnyElysia, Elysia } from 'elysia'
 import { FndError } from '../../base/errors.ts'
 import { parseExact } from '../../base/parse/json-text.ts'
 import type { Config } from '../../config/config.ts'
-import type { CallTokens } from '../../gateway/invoke-key.ts'
+import { isRelayed } from '../../gateway/forwarded.ts'
+import { type CallTokens, credentialsOf } from '../../gateway/invoke-key.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import { includesRole } from '../../model/access.ts'
 import type { Authorizer, Identity } from '../auth.ts'
@@ -13,12 +14,14 @@ import { AdminRequest, type AdminRequestDeps } from './admin-request.ts'
 import { Auditor, type AuditorDeps } from './auditor.ts'
 import { redact } from './redact.ts'
 import { type RequestParts, referencesOf } from './scope.ts'
+import { mayScrape, type ScraperDeps } from './scrapers.ts'
 import { type Validity, whileValid } from './stream.ts'
 import { type AccessTable, accessTable, isOpen, type Rule, ruleOf } from './table.ts'
 import type { Tokens } from './tokens.ts'
 
 export interface GuardDeps
   extends AuditorDeps,
+    Pick<ScraperDeps, 'isFromApp'>,
     Omit<AdminRequestDeps, keyof AuditorDeps | 'auditor'> {
   readonly config: Config
   readonly authorizer: Authorizer
@@ -131,6 +134,20 @@ export class Guard implements CallTokens {
     throw new FndError('forbidden', { message: `The token ${name} ${reason}` })
   }
 
+  hasCallToken(request: HttpRequest, appName: string): boolean {
+    const { authorizer, config } = this.#deps
+    const { headers } = request
+    // A proxy in front of a server without authentication may expose only the functions.
+    if (config.isAuthOff && !isRelayed(request) && authorizer.identify(request)?.role === 'admin')
+      return true
+    if (!headers.has('authorization') && !headers.has('fnd-invoke-key')) return false
+    return credentialsOf(headers).some(text => {
+      const identity = authorizer.identityOf(text)
+      if (identity === undefined || !includesRole(identity.role, 'invoke')) return false
+      return !identity.token?.app || identity.token.app === appName
+    })
+  }
+
   #ruleOf({ request, route }: RouteRequest): Rule {
     const rule = ruleOf(this.#table, request.method, route)
     if (rule !== undefined) return rule
@@ -141,7 +158,7 @@ export class Guard implements CallTokens {
 
   async #admit(parts: RouteRequest): Promise<void> {
     const rule = this.#ruleOf(parts)
-    if (isOpen(rule)) return
+    if (isOpen(rule) || (rule.isMonitoring && mayScrape(this.#deps, parts.request))) return
     if (rule.acceptsSignature && String(Object(parts.params).call_id).includes('.')) {
       this.#signed.set(parts.request, parts)
     } else await this.#identify(parts, rule)

@@ -1,7 +1,7 @@
 /** Decides whether the sender of a call may see the function's output in an error. */
 import { ignoreOperational } from '../../base/errors.ts'
 import type { Config } from '../../config/config.ts'
-import { forwardedNames } from '../../gateway/forwarded.ts'
+import { isRelayed } from '../../gateway/forwarded.ts'
 import { credentialsOf } from '../../gateway/invoke-key.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import { includesRole } from '../../model/access.ts'
@@ -11,8 +11,6 @@ export interface LogReaderDeps {
   readonly config: Pick<Config, 'isAuthOff' | 'isDevelopment'>
   readonly authorizer: Authorizer
 }
-
-const proxyHeaders: readonly string[] = [...forwardedNames, 'via']
 
 /** The sender's address proves nothing, since a proxy on loopback relays anyone's requests. */
 export function mayReadLogs(
@@ -24,7 +22,7 @@ export function mayReadLogs(
   const { headers } = request
   if (credentialsOf(headers).some(text => isReaderToken(authorizer, text, appName))) return true
   // Without authentication, a local process may read logs. A proxy may expose only the functions.
-  if (!config.isAuthOff || proxyHeaders.some(name => headers.has(name))) return false
+  if (!config.isAuthOff || isRelayed(request)) return false
   return authorizer.identify(request)?.role === 'admin'
 }
 

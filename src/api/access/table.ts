@@ -33,6 +33,8 @@ export interface Rule {
   readonly isRecordedFirst?: true
   /** A call's signed URL replaces the token. */
   readonly acceptsSignature?: true
+  /** The route is for monitoring, and `scrapers.ts` says who gets it without the usual check. */
+  readonly isMonitoring?: true
 }
 
 export type AccessTable = Readonly<Record<string, Rule>>
@@ -47,6 +49,7 @@ const deploy = needs('deploy')
 const admin = (action?: string) => needs('admin')(allApps, action)
 const first = (rule: Rule): Rule => ({ ...rule, isRecordedFirst: true })
 const signed = (rule: Rule): Rule => ({ ...rule, acceptsSignature: true })
+const monitoring: Rule = { ...read(allApps), isMonitoring: true }
 
 const app = inPath('app_id', 'app')
 const appName = inPath('app', 'name')
@@ -78,8 +81,8 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'GET /healthz': anyone,
   'GET /readyz': anyone,
   'GET /version': anyone,
-  'GET /metrics': anyone,
-  'GET /stats': anyone,
+  'GET /metrics': monitoring,
+  'GET /stats': monitoring,
   'POST /invoke/:fn_id/batch': caller,
 
   // Fn's API v2.

@@ -90,6 +90,13 @@ export class Tokens implements Disposable {
     return token
   }
 
+  /** Finds a token that this node knows as valid, but cannot confirm because it is cut off. */
+  findUnconfirmed(text: string): Token | undefined {
+    const token = this.#byHash.get(hashOfToken(text))
+    if (token === undefined || this.errorOf(token)?.code !== 'token-unconfirmed') return undefined
+    return token.expiresMs === 0 || token.expiresMs > this.#deps.clock.nowMs() ? token : undefined
+  }
+
   /** Why the token cannot be used now; undefined if it can. */
   errorOf(token: Token | undefined): FndError | undefined {
     const { clock, confirmedMs, isAlone } = this.#deps

@@ -46,7 +46,14 @@ export function singleDeploysApi(shared: Deps): RouteHandlers {
       const startedMs = deps.clock.monotonicMs()
       const detect = query.detect === 'true'
       const { trial } = await runTrialStart(deps, plan, fn, { ...given, detect }, hosts)
-      const { servesHttp, isService, isPostponed, asFunction: _, ...service } = trial
+      const {
+        servesHttp,
+        isService,
+        isPostponed,
+        asFunction: _,
+        takesOnlyEvents: __,
+        ...service
+      } = trial
       // The container of an image's trial start is kept, and has these ids in its variables.
       const ids = detect && !isService ? plan.newIds : undefined
       if (isPostponed || ids) deps.recentTrials.add({ ...body, app: query.app }, { trial, ids })

@@ -4,7 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import { tryParseJson } from '../../base/parse/json-text.ts'
 import { handleRoutedCall } from '../../gateway/call-handler.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
-import type { GatewayDeps } from '../../gateway/invoke.ts'
+import type { GatewayDeps } from '../../gateway/deps.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
 import { planTriggerCall, respondToTrigger } from '../../gateway/triggers.ts'
 import { type HttpRequest, holdConnection } from '../../http/server/request.ts'
@@ -70,6 +70,7 @@ function call(
     mayReadLogs: () => true,
     tokens: {
       holdsToken: value => value === key || tokens.holdsToken(value),
+      hasCallToken: () => true,
       callerOf: (presented, app) =>
         presented === key ? testCaller : tokens.callerOf(presented, app, original),
     },

@@ -16,6 +16,7 @@ import {
 } from '../../model/network/app-network.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { hostSetting, shareHostSetting } from '../../model/routing/hosts.ts'
+import { openInvokeSetting, withoutOpenInvoke } from '../../model/routing/open-invoke.ts'
 import { patternError } from '../../model/routing/patterns.ts'
 import { isScheduleKey, replacingSchedule } from '../../model/schedules/schedule.ts'
 import { withSharedPortMarker } from '../../model/services/visitors.ts'
@@ -170,8 +171,10 @@ function validateAnnotations(
     merged.set(key, text)
   }
   merged.delete(serviceNamesMarker)
+  merged.delete(openInvokeSetting)
   refuseIf(
-    merged.size > annotationsMax && merged.size > Object.keys(withoutMarker(old)).length,
+    merged.size > annotationsMax &&
+      merged.size > Object.keys(withoutOpenInvoke(withoutMarker(old))).length,
     'annotation-too-many',
     'annotations',
   )

@@ -61,7 +61,7 @@ export async function commitProject(
   markRequest(deps, input.name, { files: input.files, profiles: input.profiles, isAttempt })
   const down = await findDownMembers(deps, input.name)
   const sinceMs = performance.now()
-  const plan = await proposePlan(deps, () => new Plan(deps, input, { servesHttp, ids }))
+  const plan = await proposePlan(deps, () => new Plan(deps, input, { servesHttp, ids, trials }))
   await recordSources(deps, input)
   await recordCompletion(deps, input)
   await deps.wantedFiles.afterDeploy(deps.adminRequest, plan.fns)

@@ -1,7 +1,10 @@
 /** The trigger that a function gets if its project lists none. */
 import { FndError } from '../../base/errors.ts'
+import type { Trial } from '../../exec/instances/trial.ts'
 import type { Fn, Trigger } from '../../model/objects.ts'
+import { asyncSetting } from '../../model/queue/retry-policy.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
+import { schedulesOf } from '../../model/schedules/schedule.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 
@@ -24,6 +27,25 @@ export function findKeptTrigger(
   if (source === undefined) return prune ? undefined : (own ?? stored[0])
   if (!isSingle) return undefined
   return stored.find(one => addressOf(one.source) === addressOf(source)) ?? own
+}
+
+/**
+ * Whether a function has schedules, and nothing asks for a URL. On Vercel and Cloudflare, code with
+ * schedules has a URL too, unless it is a Worker without `fetch`.
+ */
+export function hasOnlySchedules(
+  { annotations }: Fn,
+  { source, host }: ProjectFn,
+  trial: Pick<Trial, 'takesOnlyEvents'> | undefined,
+): boolean {
+  const schedules = schedulesOf(annotations)
+  const isAsked =
+    source !== undefined || Boolean(host?.length) || annotations[asyncSetting] === 'true'
+  if (schedules.length === 0 || isAsked) return false
+  const hadUrl = schedules.some(
+    ({ platform }) => platform === 'vercel' || platform === 'cloudflare',
+  )
+  return !hadUrl || trial?.takesOnlyEvents === true
 }
 
 export function widenToPrefix(source: string, servesHttp: boolean): string {

@@ -1,6 +1,7 @@
 /** Computes the commands that make an app match its project, and a readable list of them. */
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
+import type { Trial } from '../../exec/instances/trial.ts'
 import { deployRecordsSince } from '../../model/deploys/record.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
@@ -51,6 +52,7 @@ import { differences, withRemovals } from './compare.ts'
 import {
   checkPathIsFree,
   findKeptTrigger,
+  hasOnlySchedules,
   triggerNameOf,
   widenToPrefix,
 } from './default-trigger.ts'
@@ -72,6 +74,7 @@ export interface NewIds {
 export interface Known {
   /** By the name of a function: whether its code has its own routes. */
   readonly servesHttp?: ReadonlyMap<string, boolean>
+  readonly trials?: ReadonlyMap<string, Pick<Trial, 'takesOnlyEvents'>>
   readonly ids?: NewIds | undefined
   /** Plans only triggers, because the functions have just been stored and stay as they are. */
   readonly onlyTriggers?: boolean
@@ -336,6 +339,8 @@ export class Plan {
     const old = stored.find(one => one.name === name)
     const kept = findKeptTrigger(this.input, input, stored)
     const hasOwnPaths = isWholeApp(manifestOf(this.#deps, fn))
+    const trial = this.#known.trials?.get(fn.name)
+    if (stored.length === 0 && !hasOwnPaths && hasOnlySchedules(fn, input, trial)) return []
     const wasPrefix = !this.input.is_single && old?.source.endsWith('/*') === true
     const isPrefix = hasOwnPaths || (servesHttp ?? wasPrefix)
     const source = widenToPrefix(input.source ?? kept?.source ?? `/${input.name}`, isPrefix)

@@ -3,6 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import { parseDuration } from '../../base/parse/duration.ts'
 import { type CatchUp, catchUpOnFn } from '../../gateway/catch-up.ts'
+import { type BatchDeps, rewriterOfBatch } from '../../gateway/invoke.ts'
 import { checkInvokeKey } from '../../gateway/invoke-key.ts'
 import type { Acceptor } from '../../gateway/queued/accept.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
@@ -115,17 +116,17 @@ export function callApi(deps: CallsApiDeps): RouteHandlers {
   }
 }
 
-export function batchApi(deps: CallsApiDeps, catchUp: CatchUp): RouteHandlers {
+export function batchApi(deps: CallsApiDeps & BatchDeps, catchUp: CatchUp): RouteHandlers {
   return {
     'POST /invoke/:fn_id/batch': async ({ request, params }) => {
       await catchUpOnFn(catchUp, deps.routes, params.fn_id)
       const route = mustRoute(deps, params.fn_id)
       noteCallee(request, route)
       const credential = checkInvokeKey(route, request, deps.guard)
+      const rewriteLines = rewriterOfBatch(deps, request, route)
       deps.rateLimits.check(route, request, credential)
-      return deps.acceptor.enqueueBatch(request, route.fn, calls =>
-        deps.rateLimits.take(route, request, credential, calls),
-      )
+      const admit = (calls: number) => deps.rateLimits.take(route, request, credential, calls)
+      return deps.acceptor.enqueueBatch(request, route.fn, admit, rewriteLines)
     },
   }
 }

@@ -10,7 +10,7 @@ import type { EnvironmentDeps } from '../objects/environment.ts'
 /** What rules may look up besides the transition. */
 export interface Facts extends Pick<EnvironmentDeps, 'bundles'> {
   readonly state: Pick<Reads, 'apps' | 'hasDeletedFn' | 'nodes' | 'triggers' | 'volumes'> &
-    Pick<Reads, 'previousSecrets' | 'redisApp' | 'restarts'>
+    Pick<Reads, 'clusterVersion' | 'previousSecrets' | 'redisApp' | 'restarts'>
   readonly secrets: Pick<SecretBox, 'open'>
   /** The change is the rollback of an app, which may also remove functions. */
   readonly undoesDeploy?: boolean

@@ -1,6 +1,7 @@
 /** Says what a rollback means for visitors: it brings back a version's ports, but no triggers. */
 
 import { hasPrivatePorts, opensAnyPort } from '../../model/network/private-ports.ts'
+import { hasOpenInvoke } from '../../model/routing/open-invoke.ts'
 import {
   httpPortOf,
   isHttpPortAlsoPrivate,
@@ -18,14 +19,17 @@ const portNotices: Rule = forWrittenFns((change, { state }) => {
   if (old === undefined || !isRollback(change) || !opensAnyPort(old)) return []
   const [trigger] = state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 })
   const needsTrigger = opensAnyPort(fn) || isHttpPortAlsoPrivate(fn)
-  const opensInvoke = trigger === undefined && !needsTrigger
+  const isOpen = hasOpenInvoke(fn, state.clusterVersion())
+  const opensInvoke = trigger === undefined && !needsTrigger && isOpen
   if (refusesVisitors(old) === refusesVisitors(fn) && !opensInvoke) return []
   if (refusesVisitors(fn)) {
     const message = `warning: ${fn.name} becomes private, because this version has no port for visitors`
     return trigger ? [notice('service-stays-private', message)] : []
   }
-  if (trigger === undefined && needsTrigger) {
-    const message = `${fn.name} stays private, because it has no trigger; to publish port ${httpPortOf(fn)}, deploy it`
+  if (trigger === undefined && !opensInvoke) {
+    const port = httpPortOf(fn)
+    const what = port === undefined ? 'it' : `port ${port}`
+    const message = `${fn.name} stays private, because it has no trigger; to publish ${what}, deploy it`
     return [notice('service-stays-private', message)]
   }
   const isCertain = opensAnyPort(fn) || !hasPrivatePorts(fn)

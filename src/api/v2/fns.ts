@@ -1,6 +1,9 @@
 import { FndError } from '../../base/errors.ts'
 import { idFrom } from '../../http/url.ts'
+import type { Annotations, App } from '../../model/objects.ts'
+import { openInvokeSetting, openInvokeSince } from '../../model/routing/open-invoke.ts'
 import { functionMemoryMbMax } from '../../model/settings/sections/instance.ts'
+import { restoringSetting } from '../../model/settings/settings.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
 import {
   type AdminDeps,
@@ -41,7 +44,11 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       if (app === undefined) throw new FndError('app-not-found', { field: 'app_id' })
       const outcome = await adminRequest.propose({
         type: 'fn.create',
-        fn: { ...fn, shape: app.shape },
+        fn: {
+          ...fn,
+          shape: app.shape,
+          annotations: { ...fnApiDefaults(deps, app), ...fn.annotations },
+        },
       })
       return jsonResponse(fnToWire(fnOf(outcome), publicBase(config, request)))
     },
@@ -69,4 +76,10 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       )
     },
   }
+}
+
+/** Fn's CLI sends no token with a call. A restore brings the settings that its backup has. */
+function fnApiDefaults({ state }: AdminDeps, app: App): Annotations {
+  const isOpen = state.clusterVersion() >= openInvokeSince && !(restoringSetting in app.annotations)
+  return isOpen ? { [openInvokeSetting]: 'true' } : {}
 }

@@ -7,7 +7,7 @@ import { strictTextOf } from '../../base/text.ts'
 import { bodyFrom, detectContentType } from '../body.ts'
 import { queueHeaderWarnings } from '../flags/input-warnings.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
-import { addReaderToken, findCallee, withCallToken } from '../limits/callee.ts'
+import { addOwnToken, findCallee, withCallToken } from '../limits/callee.ts'
 import { exitReasonOf, messageOf } from '../server-errors.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { showErrorOutput } from './failure.ts'
@@ -89,7 +89,7 @@ async function call(
   }
   const callee = await findCallee(session.client, path, options.header)
   const header = withCallToken(options.header, callee.token)
-  if (!options.async) await addReaderToken(session.client, callee, header)
+  await addOwnToken(session.client, callee, header)
   const queueHeaders = {
     'Fn-Invoke-Type': options.async && 'detached',
     'Fnd-Delay': options.delay,

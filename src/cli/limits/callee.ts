@@ -1,6 +1,5 @@
 /** Finds where `fnd call` sends a call, and with which token. */
 
-import { isLoopback } from '../../base/parse/address.ts'
 import { clusterVersionHeader } from '../../model/access.ts'
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
@@ -47,7 +46,7 @@ export async function findCallee(
     url: safeUrlOf(
       client,
       endpointOf(fn, invokeEndpoint) ?? `/invoke/${fn.id}`,
-      Boolean(needsToken),
+      client.token !== undefined,
     ),
     token: needsToken ? client.token : undefined,
     isPaused: Boolean(fn.annotations?.[pausedSetting]),
@@ -93,10 +92,10 @@ export function withCallToken(given: Headers | undefined, token: string | undefi
 const tokenHidingVersion = 7
 
 /**
- * Adds the token for which the error of a failed start includes the function's output. It takes a
- * header that does not decide whether the call is admitted.
+ * Adds the token for which the caller is no visitor, and the error of a failed start includes the
+ * function's output. It leaves the user's own headers as they are.
  */
-export async function addReaderToken(
+export async function addOwnToken(
   client: FndClient,
   callee: Callee,
   headers: Headers,
@@ -104,17 +103,15 @@ export async function addReaderToken(
   const { token } = client
   const key = headers.get('fnd-invoke-key')
   if (token === undefined || key === token || !callee.mayReadLogs) return
-  if (!isSafeForToken(new URL(callee.url, client.url), client)) return
+  if (!client.maySendTokenTo(new URL(callee.url, client.url).href)) return
   const response = await client.open('GET /fnd/v1/whoami')
   const version = Number(response.headers.get(clusterVersionHeader))
-  // A server without authentication does not recognize the token, and would pass it on.
-  if (!response.ok || version < tokenHidingVersion || (await response.json()).name === 'fnd:local')
-    return
+  // A server without authentication does not recognize the token, and would pass it on. One without
+  // a leader cannot answer, but still accepts the admin token.
+  const isRecognized = response.ok
+    ? (await response.json()).name !== 'fnd:local'
+    : response.status === 503 && client.accessToken === undefined
+  if (!isRecognized || version < tokenHidingVersion) return
   if (key === null && !callee.needsCredential) headers.set('fnd-invoke-key', token)
   else if (!headers.has('authorization')) headers.set('authorization', `Bearer ${token}`)
-}
-
-/** The public address may lack the protection of the one that the user chose for the token. */
-function isSafeForToken({ origin, protocol, hostname }: URL, client: FndClient): boolean {
-  return origin === new URL(client.url).origin || protocol === 'https:' || isLoopback(hostname)
 }

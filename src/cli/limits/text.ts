@@ -1,6 +1,7 @@
 /** Says that a function is private or has a rate limit, and how to call it. Pure. */
 
 import { shellWord } from '../../base/shell-word.ts'
+import { openInvokeSetting } from '../../model/routing/open-invoke.ts'
 import {
   privateSetting,
   rateLimitBySetting,
@@ -31,6 +32,8 @@ export function accessFields(path: string, { annotations = {} }: WireFn): [strin
     const how = `use "fnd call ${shellWord(path)}", or send "Authorization: Bearer <token or invoke key>"`
     fields.push(['access', `private; ${how}`])
   }
+  if (annotations[openInvokeSetting] === true)
+    fields.push(['open invoke', 'a call by id needs no trigger'])
   if (limit) fields.push(['rate limit', by ? `${limit} for each ${by}` : `${limit}`])
   return fields
 }

@@ -115,7 +115,7 @@ async function balance(host: Host, flags: Flags): Promise<void> {
     log.info({ signal }, 'stopping; a second signal stops immediately'),
   )
   process.once('SIGQUIT', () => void stop())
-  const starting = startLb(options, log)
+  const starting = startLb({ ...options, isProxy: read.config.proxies.isTrusted }, log)
   const lb = await starting
   await lb.closed
 }

@@ -8,6 +8,7 @@ import { Agent, type ClientRequest, request as httpRequest, type IncomingMessage
 import { pipeline } from 'node:stream/promises'
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { isForwardingHeader } from '../../gateway/forwarded.ts'
 import { parseGoDuration } from '../../http/go-duration.ts'
 import { connectionOptions, isHopByHop } from '../../http/headers.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
@@ -26,6 +27,8 @@ export interface Incoming {
   readonly path: string
   readonly query: string
   readonly clientAddress: string
+  /** Whether the client is a trusted proxy, whose forwarding headers are passed on. */
+  readonly isFromProxy: boolean
 }
 
 export class ReverseProxy {
@@ -93,9 +96,11 @@ async function waitForConnection(outgoing: ClientRequest): Promise<void> {
     await once(socket, 'connect', { signal: AbortSignal.timeout(connectMsMax) })
 }
 
-function headersFor({ request, clientAddress }: Incoming): Record<string, string> {
+function headersFor({ request, clientAddress, isFromProxy }: Incoming): Record<string, string> {
   const pairs: [string, string][] = []
-  request.headers.forEach((value, name) => void pairs.push([name, value]))
+  request.headers.forEach((value, name) => {
+    if (isFromProxy || !isForwardingHeader(name)) pairs.push([name, value])
+  })
   const headers = new Headers(endToEnd(pairs, request.headers.get('connection')))
   headers.delete('expect')
   headers.append('x-forwarded-for', clientAddress)

@@ -26,6 +26,8 @@ export interface LbOptions {
   readonly managementListen: Address | undefined
   /** Undefined: `/1/lb` requires no token. */
   readonly token: string | undefined
+  /** Whether an address is a trusted proxy. Undefined if none is configured. */
+  readonly isProxy?: ((address: string) => boolean) | undefined
   readonly health: HealthOptions
   /** How long requests may take to finish at shutdown; 0 for no limit. */
   readonly drainMs: number
@@ -56,7 +58,9 @@ export async function startLb(
     const path = pathOf(url)
     if (managementServer === undefined && path.startsWith('/1/lb/')) return manage(request)
     const clientAddress = request.address
-    return proxy.forward({ request, path, query: queryOf(url), clientAddress }).catch(error => {
+    const isFromProxy = options.isProxy?.(clientAddress) === true
+    const incoming = { request, path, query: queryOf(url), clientAddress, isFromProxy }
+    return proxy.forward(incoming).catch(error => {
       if (error instanceof FndError) return errorResponseTo(request, error)
       log.error({ err: error, path }, 'request failed')
       return errorResponseTo(request, new FndError('internal'))

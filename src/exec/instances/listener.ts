@@ -16,6 +16,7 @@ interface Listener {
   readonly protocol: 'server' | 'runtime' | 'fdk'
   /** The code is an HTTP server with routes of its own, and not a function's handler. */
   readonly servesHttp: boolean
+  readonly takesOnlyEvents?: true
 }
 
 /**
@@ -26,6 +27,7 @@ const listeners: ReadonlyMap<string, Listener> = new Map([
   ['http.sock', { protocol: 'server', servesHttp: true }],
   ['.fnd-app.sock', { protocol: 'runtime', servesHttp: true }],
   ['.fnd-fn.sock', { protocol: 'runtime', servesHttp: false }],
+  ['.fnd-events.sock', { protocol: 'runtime', servesHttp: false, takesOnlyEvents: true }],
 ])
 
 export type ListenerStatus =

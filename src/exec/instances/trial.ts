@@ -22,6 +22,8 @@ export interface Trial {
    * URL. False for a function's handler, and for a service that speaks no HTTP.
    */
   readonly servesHttp: boolean
+  /** The code is a Worker that has handlers for schedules or queues, but no `fetch`. */
+  readonly takesOnlyEvents?: boolean | undefined
   /** For a web service: the status of its response, and what `StartFailure` says of runtimes. */
   readonly status?: number | undefined
   readonly runtime?: string
@@ -98,6 +100,7 @@ async function startOnce(
   await instance.stop(0)
   return {
     servesHttp: instance.servesHttp === true,
+    takesOnlyEvents: instance.takesOnlyEvents,
     status: instance.status,
     portChoice: instance.portChoice,
   }

@@ -21,7 +21,7 @@ export async function waitUntilReady(
   deadlineMs: number,
   signal: AbortSignal,
   { fndUrl, fdk }: ClientInfo,
-): Promise<Pick<Instance, 'connect' | 'servesHttp'>> {
+): Promise<Pick<Instance, 'connect' | 'servesHttp' | 'takesOnlyEvents'>> {
   const plainTo = (target: string | number) => (limits: ExchangeLimits) =>
     new PlainClient(target, limits, fndUrl)
   const dirFd = sandboxed.openSocketsDir()
@@ -30,10 +30,14 @@ export async function waitUntilReady(
       const listener = dirFd === undefined ? undefined : findListener(dirFd)
       if (listener?.kind === 'ready') {
         sandboxed.keep(listener.fd)
-        const { protocol, path, servesHttp } = listener
+        const { protocol, path, servesHttp, takesOnlyEvents } = listener
         if (protocol === 'server') return { connect: plainTo(path), servesHttp }
         if (protocol === 'fdk') return { connect: limits => new Client(path, limits), servesHttp }
-        return { connect: limits => new RuntimeClient(path, limits, fdk), servesHttp }
+        return {
+          connect: limits => new RuntimeClient(path, limits, fdk),
+          servesHttp,
+          takesOnlyEvents,
+        }
       }
       if (listener?.kind === 'refused') {
         throw new FndError('init-failed', { detail: listener.reason })

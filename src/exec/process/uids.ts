@@ -52,6 +52,12 @@ export function hasIds(maps: IdMaps): boolean {
   return layoutFor(maps) !== undefined
 }
 
+/** Whether the uid is one of those that any fnd on this host gives to instances and volumes. */
+export function isAppUid(uid: number, maps: IdMaps): boolean {
+  const spans: Span[] = Object.values(layoutFor(maps) ?? {})
+  return spans.some(({ first, count }) => uid >= first && uid < first + count)
+}
+
 export function isUserNamespace(maps: IdMaps): boolean {
   return !isMapped(maps, allIds)
 }

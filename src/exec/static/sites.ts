@@ -182,7 +182,7 @@ export class Sites {
   #otherBundles(site: SiteSpec, kind: AssetKind): string[] {
     const versions = this.#versions.get(site) ?? this.#deps.versionsOf(site.fn)
     this.#versions.set(site, versions)
-    return publishedBundles(versions, this.#deps.nowMs() - site.fn.updatedMs, kind)
+    return publishedBundles(versions, this.#deps.nowMs() - site.fn.updatedMs, kind, site.isPrivate)
   }
 }
 

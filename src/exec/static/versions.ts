@@ -12,9 +12,12 @@ export function publishedBundles(
   versions: readonly Version[],
   sinceChangeMs: number,
   kind: AssetKind,
+  isPrivate: boolean,
 ): string[] {
-  const isKept = ({ number, previous, isCurrent }: Version): boolean => {
-    if (isCurrent || number === currentOf(versions).previous) return true
+  const isKept = ({ number, previous, isCurrent, wasPublic }: Version): boolean => {
+    if (isCurrent) return true
+    if (!isPrivate && !wasPublic) return false
+    if (number === currentOf(versions).previous) return true
     // A version that was only staged has not been published.
     return kind === 'code' && (number === 1 || previous > 0)
   }

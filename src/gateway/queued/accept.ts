@@ -75,12 +75,15 @@ export class Acceptor {
     request: HttpRequest,
     fn: Fn,
     admit: (calls: number) => void,
+    rewriteLines?: (lines: string) => string,
   ): Promise<JsonResponse<WireBatch>> {
     const { intake, callbackHosts, requestBytesMax } = this.#deps
     const { headers } = request
     const text = await readText(request, Math.min(batchBytesMax, requestBytesMax || batchBytesMax))
     const context = { fn, headers, callbackHosts, nowMs: Date.now() }
-    const submissions = parseBatch(text.replace(/^\ufeff/, ''), context)
+    const submissions = parseBatch(text.replace(/^\ufeff/, ''), context).map(one =>
+      rewriteLines === undefined ? one : { ...one, lines: rewriteLines(one.lines) },
+    )
     admit(submissions.length)
     const all = await intake.submitAll(submissions)
     const base = this.#baseOf(request, new IncomingHead(headers))

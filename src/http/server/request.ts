@@ -134,6 +134,10 @@ export function clientAddress(request: HttpRequest): string {
   return originalOf(request)?.address ?? ''
 }
 
+export function clientPort(request: HttpRequest): number {
+  return originalOf(request)?.peerPort ?? 0
+}
+
 export function callsBaseOf(request: HttpRequest): string | undefined {
   return originalOf(request)?.callsBase
 }

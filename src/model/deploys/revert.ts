@@ -3,6 +3,7 @@
 import { memoryQuotaSetting } from '../memory-quota.ts'
 import { isolatedSetting, serviceNamesMarker } from '../network/app-network.ts'
 import { allowedPortsSetting } from '../network/published-ports.ts'
+import { openInvokeSetting } from '../routing/open-invoke.ts'
 import { finishedMarker } from '../services/finished.ts'
 import { invokeKeySetting, jwtKeySetting, privateSetting } from '../settings/settings.ts'
 
@@ -38,7 +39,7 @@ export function revertValues(before: Strings, after: Strings, now: Strings): Rev
 function whyProtected(key: string, value = 'false'): string | undefined {
   if (key === memoryQuotaSetting) return 'a rollback changes no quota'
   if (key === allowedPortsSetting) return 'a rollback changes no permission'
-  return protections.includes(key) && value !== 'false'
-    ? 'a rollback lifts no protection'
-    : undefined
+  const protects =
+    key === openInvokeSetting ? value === 'false' : protections.includes(key) && value !== 'false'
+  return protects ? 'a rollback lifts no protection' : undefined
 }

@@ -14,8 +14,10 @@ import { nothing } from '../../cluster/link/formats.ts'
 import type { PeerHandlerRegistry } from '../../cluster/link/handlers.ts'
 import { PeerMethod, silentMembers } from '../../cluster/link/peer-method.ts'
 import type { Config } from '../../config/config.ts'
+import { isConnectionOfApp } from '../../exec/process/sockets/owner.ts'
 import type { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import type { OpenAddresses } from '../../health/addresses.ts'
+import { clientPort } from '../../http/server/request.ts'
 import { Rotation } from '../../keys/rotation.ts'
 import { type AnnounceNames, openAnnouncements } from '../../network/announce.ts'
 import type { AppNetworks } from '../../network/app-networks.ts'
@@ -97,6 +99,8 @@ export function openAccess(deps: {
     authorizer,
     tokens,
     catchUp: () => catchUp.confirm(),
+    isFromApp: request =>
+      isConnectionOfApp(clientPort(request), deps.addresses.get('main')?.port ?? 0),
     rollouts: deps.rollouts,
     discards,
     routes: store.routes,

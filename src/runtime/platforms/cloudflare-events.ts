@@ -44,9 +44,9 @@ export function eventsCaller(
   }
   return call => {
     const queued = queuedCallOf(call)
-    if (queued === undefined) return undefined
+    if (queued === undefined || queued.isVisitors) return undefined
     if (queued.schedule && scheduled) return runScheduled(runner(scheduled, call), queued.schedule)
-    // Anyone can queue a request to a trigger, and must not get past the checks in `fetch` by that.
+    // With `async`, anyone's request to a trigger is queued, and must not bypass `fetch` by that.
     const isForFetch = fetch !== undefined && (queued.isHttp || queued.schedule !== undefined)
     if (isForFetch || queue === undefined) return undefined
     return runQueue(runner(queue, call), env.FN_FN_NAME ?? '', queued, call)

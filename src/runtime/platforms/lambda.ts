@@ -64,7 +64,7 @@ export function lambdaCaller(handler: LambdaHandler, env: Env): (call: Call) => 
   return async call => {
     const queued = queuedCallOf(call)
     const isTick = queued?.schedule !== undefined && !call.hasBody
-    const isMessage = isConsumer && queued !== undefined && !isTick
+    const isMessage = isConsumer && queued !== undefined && !isTick && !queued.isVisitors
     const isHttp = !isMessage && (queued?.isHttp ?? call.isTrigger)
     let event: unknown
     if (isMessage) event = await sqsEventOf(call, queued, env)

@@ -7,6 +7,7 @@ import { assert } from '../../base/errors.ts'
 import type { Applied, Change } from './applied.ts'
 import { type Command, type ObjectCommand, stepsIn } from './commands.ts'
 import { prepareWantedFiles } from './deploys/file-tracker.ts'
+import { preparePublicVersions } from './deploys/public-versions.ts'
 import { prepareDeployRecord } from './deploys/recorder.ts'
 import { conflict, done } from './kind.ts'
 import type { Audit, AuditWriter } from './kinds/audit.ts'
@@ -27,12 +28,14 @@ export function apply(tx: Tx, command: Command, writer: AuditWriter): Applied {
   const changeRollouts = prepareRolloutChanges(tx, command)
   const recordDeploy = prepareDeployRecord(tx, command)
   const updateWantedFiles = prepareWantedFiles(tx, command)
+  const notePublicVersions = preparePublicVersions(tx, command)
   const applied =
     audit === undefined ? applyChange(tx, command) : applyAudited(tx, command, audit, writer)
   if (!applied.outcome.ok) return applied
   recordDeploy?.()
   const ofRollouts = changeRollouts?.()
   updateWantedFiles?.()
+  notePublicVersions?.()
   return ofRollouts ? { ...applied, changes: [...applied.changes, ...ofRollouts] } : applied
 }
 

@@ -9,6 +9,7 @@
  */
 
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
+import { looksCreatedByFn } from '../../model/routing/open-invoke.ts'
 
 /**
  * A migration must be pure, because every member computes it by itself. Joining nodes replay it, so
@@ -36,4 +37,9 @@ export function unlessSet({ annotations }: App | Fn, settings: Settings): Settin
  * They run in this order. An entry looks like this:
  * `{ version: 13, app: app => unlessSet(app, { 'fnd.io/example': 'true' }) }`
  */
-export const migrations: readonly Migration[] = []
+export const migrations: readonly Migration[] = [
+  {
+    version: 13,
+    fn: fn => (looksCreatedByFn(fn) ? unlessSet(fn, { 'fnd.io/open-invoke': 'true' }) : undefined),
+  },
+]

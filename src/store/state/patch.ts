@@ -6,6 +6,7 @@
 import * as is from '../../base/shape.ts'
 import { withoutMarker } from '../../model/network/app-network.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
+import { withoutOpenInvoke } from '../../model/routing/open-invoke.ts'
 import type { Applied } from './applied.ts'
 import { sortedMap } from './rows.ts'
 
@@ -77,7 +78,7 @@ function merge(
 }
 
 export function hasTooManyAnnotations(annotations: Strings): boolean {
-  return Object.keys(withoutMarker(annotations)).length > annotationsMax
+  return Object.keys(withoutOpenInvoke(withoutMarker(annotations))).length > annotationsMax
 }
 
 /** Compares maps by identity, which `merge` keeps when it changes nothing. */

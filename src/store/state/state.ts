@@ -42,6 +42,9 @@ export interface Routes {
   fnBySource(app: App, source: string): FnRoute | undefined
   /** Matches the raw request path against the app's patterns; the most specific wins. */
   fnByPath(app: App, method: string, path: string): FoundRoute | undefined
+  readonly clusterVersion: number
+  /** The function's triggers, oldest first. */
+  triggersOf(fnId: string): readonly Trigger[]
   /** Whether any function has a host name of its own. */
   readonly hasHosts: boolean
   /** Whether a trigger has exactly this name, which may be a wildcard. */

@@ -43,6 +43,16 @@ test('a node that is cut off accepts a token only until its lease ends', () => {
   expect(() => tokens.use('text')).toThrow(/cannot tell/)
 })
 
+test('monitoring finds a token that a node cannot confirm, until it expires', () => {
+  const { node, tokens } = open(200_000)
+  expect(tokens.findUnconfirmed('text')).toBeUndefined()
+  node.nowMs += leaseMs
+  expect(tokens.findUnconfirmed('text')?.name).toBe('ci')
+  expect(tokens.findUnconfirmed('other')).toBeUndefined()
+  node.nowMs = 200_000
+  expect(tokens.findUnconfirmed('text')).toBeUndefined()
+})
+
 test('only a successful read renews the lease', async () => {
   const { node, tokens } = open()
   node.nowMs += leaseMs

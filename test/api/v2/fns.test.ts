@@ -9,6 +9,7 @@ beforeAll(async () => {
   const app = { name: 'app', shape: 'GENERIC_ARM' }
   appId = (await api.call('POST', '/v2/apps', app)).body.id
 })
+beforeAll(() => api.store.state.propose({ type: 'cluster.version', version: commandVersion }))
 afterAll(() => api[Symbol.asyncDispose]())
 
 let count = 0
@@ -76,6 +77,7 @@ describe('POST /v2/fns accepts', () => {
     expect(fn).toMatchObject({ memory: 128, timeout: 30, idle_timeout: 30, config: {} })
     expect(fn.shape).toBe('GENERIC_ARM')
     expect(fn.annotations).toEqual({
+      'fnd.io/open-invoke': true,
       'fnproject.io/fn/invokeEndpoint': `http://fnd.test:8080/invoke/${fn.id}`,
     })
   })
@@ -116,8 +118,11 @@ describe('PUT /v2/fns/:id', () => {
     expect(body).toMatchObject({ memory: 256, timeout: 7, idle_timeout: 60 })
     expect(body.config).toEqual({ b: '1', c: '3' })
     // The client sent the derived annotation back; it is neither stored nor shown here.
-    expect(body.annotations).toEqual({ x: 1 })
-    expect(Object.keys(api.store.state.fn(fn.id)?.annotations ?? {})).toEqual(['x'])
+    expect(body.annotations).toEqual({ 'fnd.io/open-invoke': true, x: 1 })
+    expect(Object.keys(api.store.state.fn(fn.id)?.annotations ?? {})).toEqual([
+      'fnd.io/open-invoke',
+      'x',
+    ])
   })
 
   test('config that a program could not start with is refused, wherever it is set', async () => {
@@ -135,7 +140,6 @@ describe('PUT /v2/fns/:id', () => {
   })
 
   test('a variable can be empty, when it is created and later', async () => {
-    await api.store.state.propose({ type: 'cluster.version', version: commandVersion })
     const fn = await create({ config: { a: '1' }, empty_config: ['b'] })
     expect(fn.config).toEqual({ a: '1', b: '' })
     const { body } = await api.call('PUT', `/v2/fns/${fn.id}`, { empty_config: ['a'] })
@@ -163,7 +167,7 @@ describe('PUT /v2/fns/:id', () => {
     const fn = await create({ annotations: { gone: 1, stays: 2 } })
     const body = { annotations: { gone: null } }
     const response = await api.call('PUT', `/v2/fns/${fn.id}`, body)
-    expect(response.body.annotations).toEqual({ stays: 2 })
+    expect(response.body.annotations).toEqual({ stays: 2, 'fnd.io/open-invoke': true })
   })
 
   const faults: readonly [object, string][] = [

@@ -1,5 +1,7 @@
 import { expect, test } from 'bun:test'
 import { instanceIdentityOf } from '../../../src/model/deploys/rollout.ts'
+import type { Fn } from '../../../src/model/objects.ts'
+import { hasOpenInvoke } from '../../../src/model/routing/open-invoke.ts'
 import { settingError } from '../../../src/model/settings/settings.ts'
 import type { Change } from '../../../src/store/state/applied.ts'
 import { ownCommandVersion } from '../../../src/store/state/codec.ts'
@@ -130,3 +132,20 @@ test('the real migrations write valid settings, and replace no instance', () => 
       expect(settingError(kind, key, value)).toBeUndefined()
   }
 })
+
+test.each<[string, Partial<Fn>, boolean]>([
+  ["Fn's API", { image: 'hello:1' }, true],
+  ['a deploy of code', { image: 'bundle:a' }, false],
+  ['a deploy of an image', { annotations: { 'fnd.io/digest': '"sha256:a"' } }, false],
+  ['API v1', { annotations: { 'fnd.io/route': '"/a"' } }, false],
+])(
+  'whether /invoke is open is the same before and after, for a function of %s',
+  (_, fields, isOpen) => {
+    using shop = openShop()
+    shop.run({ type: 'fn.create', fn: aFn('new', 'A', fields) })
+    const read = () => hasOpenInvoke(shop.state.fn('new') as Fn, shop.db.clusterVersion)
+    expect(read()).toBe(isOpen)
+    shop.run({ type: 'cluster.version', version: 13 })
+    expect(read()).toBe(isOpen)
+  },
+)

@@ -79,6 +79,7 @@ export class VirtualIpCluster implements AsyncDisposable {
 
   async #nameAt(host: string): Promise<string | undefined> {
     const response = await fetch(`http://${host}:${port}/metrics`, {
+      headers: { authorization: `Bearer ${this.members[0]?.token}` },
       keepalive: false,
       signal: AbortSignal.timeout(1000),
     }).catch(() => undefined)

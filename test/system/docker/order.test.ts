@@ -60,7 +60,7 @@ async function events(app: string): Promise<string[]> {
 }
 
 async function invoke(path: string): Promise<string> {
-  return work.get(`/invoke/${(await work.json(`fns show ${path}`)).id}`, { method: 'POST' })
+  return work.invoke(`/invoke/${(await work.json(`fns show ${path}`)).id}`)
 }
 
 test('a schedule waits for its background processes, which get its stop signal', async () => {

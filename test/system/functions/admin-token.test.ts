@@ -11,3 +11,11 @@ test('a function can neither use the admin API nor read its token', async () => 
   const headers = { 'content-type': 'application/json' }
   expect(await (await fetch(url, { method: 'POST', headers, body })).json()).toEqual([401, false])
 })
+
+test("a function does not get the metrics from loopback, as the host's programs do", async () => {
+  await using fnd = await Fnd.start()
+  const source = `export default async () => [(await fetch('${fnd.url}/metrics')).status]`
+  const { url } = await fnd.deploy('scraper', { source })
+  expect(await (await fetch(url)).json()).toEqual([401])
+  expect((await fetch(`${fnd.url}/metrics`)).status).toBe(200)
+})

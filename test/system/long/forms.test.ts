@@ -194,7 +194,8 @@ test('an app sees the original URL, keeps HEAD lengths and its own error statuse
     'GET',
     `/v2/fns?app_id=${await fnd.appId('default')}&name=f${count}`,
   )
-  const framing = { method: 'POST', headers: { 'fn-http-h-transfer-encoding': 'chunked' } }
+  const claims = { 'fn-http-h-transfer-encoding': 'chunked', 'fnd-invoke-key': fnd.token }
+  const framing = { method: 'POST', headers: claims }
   expect(await textAt(`${fnd.url}/invoke/${items[0].id}`, framing)).toBe(`${fnd.url}/`)
 })
 

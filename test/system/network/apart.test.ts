@@ -227,7 +227,7 @@ async function expectTokenLimited(): Promise<void> {
     await first.run(`${fnd} ${command.replace('APP', 'a')}`)
     expect((await first.attempt(`${fnd} ${command.replace('APP', 'b')}`)).text).toContain(refusal)
   }
-  await first.run(`curl -fsS -H 'Authorization: Bearer ${tokenOfA}' ${admin}/metrics`)
+  await first.run(`curl -fsS ${admin}/metrics`)
   await first.run(`docker image inspect ${ofB.image}`)
   const copy = `--image copy@${ofB.image} --pull never --app a --name copy --port 3000`
   const { code, text } = await first.attempt(`DOCKER_HOST=none ${fnd} deploy ${copy}`)

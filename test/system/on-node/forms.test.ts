@@ -64,7 +64,8 @@ describe.each([undefined, ...nodeSpecs])('%p', spec => {
     const [fn] = (
       await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId('default')}&name=consumer`)
     ).items
-    const init = { method: 'POST', headers: { 'fn-invoke-type': 'detached' }, body: '[7]' }
+    const headers = { 'fn-invoke-type': 'detached', 'fnd-invoke-key': fnd.token }
+    const init = { method: 'POST', headers, body: '[7]' }
     expect((await fetch(`${fnd.url}/invoke/${fn.id}`, init)).status).toBe(202)
     await until(async () => (await (await fetch(url)).text()) === '[[7]]', 'the handler has run')
   })

@@ -52,7 +52,7 @@ export function addDeploy(program: CliCommand): void {
   addHostOptions(command)
     .option('--no-host', 'remove the host names of earlier deploys')
     .option('--no-redirect-www', 'turn --redirect-www off')
-    .option('--no-trigger', 'create no trigger; it is called by its id')
+    .option('--no-trigger', 'create no trigger; only callers with a token reach it')
   addCodeOptions(command)
     .option('--no-check', 'skip the trial start that precedes the deploy')
     .option('--watch', 'redeploy whenever a source file changes')

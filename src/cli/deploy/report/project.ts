@@ -120,8 +120,7 @@ function describeChanges(
   const width = Math.max(...functions.map(one => one.fn.length))
   for (const one of functions) {
     const { fn, version, staged, url, host_urls = [], tcp, published } = one
-    const fallback = one.has_web === false ? 'no URL' : one.invoke_url
-    const own = url ?? tcp?.[0]?.address ?? published?.[0] ?? fallback
+    const own = url ?? tcp?.[0]?.address ?? published?.[0] ?? 'no URL'
     const address = staged
       ? `${staged.url} (${staged.percent}% of calls)`
       : listAddresses([...host_urls, own], isDev).join('  ')

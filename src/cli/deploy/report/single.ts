@@ -47,7 +47,9 @@ function describeAddresses(deployed: Deployed, isDev?: boolean): string[] {
   if (deployed.has_web === false) return processNotes(deployed)
   return [
     ...listAddresses(host_urls.concat(url ?? []), isDev).map(one => `  ${one}`),
-    `call it with:\n  ${curlOf(deployed)} ${url ?? `-X POST ${deployed.invoke_url}`}`,
+    url === null
+      ? `it has no URL; call it with:\n  fnd call ${shellWord(`${app}/${fn}`)}`
+      : `call it with:\n  ${curlOf(deployed)} ${url}`,
     ...[processNotes, hostNotes, prefixNotes].flatMap(notesOf => notesOf(deployed)),
   ]
 }

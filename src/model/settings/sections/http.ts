@@ -1,5 +1,6 @@
 /** The settings for requests and responses. Pure. */
 
+import { openInvokeSince } from '../../routing/open-invoke.ts'
 import { type FnFacts, type Reason, readSettings, type Section } from '../setting.ts'
 import {
   boolean,
@@ -21,6 +22,15 @@ export const access = {
     default: false,
     help: "require a token or the app's invoke key for every call",
     note: 'See [Private functions](../topics/access.md#private-functions). `--prune` keeps it.',
+    restarts: false,
+  },
+  hasOpenInvoke: {
+    name: 'open-invoke',
+    since: openInvokeSince,
+    type: boolean,
+    default: false,
+    help: 'let anyone who knows its id call it at /invoke, as in Fn',
+    note: "A function that Fn's API creates gets `true`. See [Calls by id](../topics/api.md#calls-by-id).",
     restarts: false,
   },
   rateLimit: {

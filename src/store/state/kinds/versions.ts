@@ -40,6 +40,8 @@ export interface Version {
   readonly content: VersionContent
   /** Undefined for a version that an older release has stored. It uses the current ones. */
   readonly startSettings: Annotations | undefined
+  /** Set if anyone could call the version when it was replaced. */
+  readonly wasPublic?: true
 }
 
 type Restorable = Pick<Version, 'content' | 'startSettings'>
@@ -303,9 +305,9 @@ function encodeContent(tx: Tx, content: VersionContent, startSettings?: Annotati
   return JSON.stringify(keepsStartSettings(tx) ? { ...content, startSettings } : content)
 }
 
-function decodeContent(encoded: string): Restorable {
-  const { startSettings, ...content } = JSON.parse(encoded)
-  return { content, startSettings }
+function decodeContent(encoded: string): Restorable & Pick<Version, 'wasPublic'> {
+  const { startSettings, wasPublic, ...content } = JSON.parse(encoded)
+  return { content, startSettings, ...(wasPublic && { wasPublic }) }
 }
 
 function dropOldest(tx: Tx, fn: Fn): void {

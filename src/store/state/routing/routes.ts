@@ -31,7 +31,7 @@ export class RouteTable implements Routes {
   #fns = new Map<string, FnRoute>()
   #fnIdsByApp = new Map<string, Set<string>>()
   #triggers = new Map<string, Trigger>()
-  #triggerCountsByFn = new Map<string, number>()
+  #triggersByFn = new Map<string, readonly Trigger[]>()
   #addresses = new Addresses()
   #clusterVersion = 0
   readonly #listeners = new Set<RouteListener>()
@@ -63,7 +63,11 @@ export class RouteTable implements Routes {
   }
 
   hasTrigger(fnId: string): boolean {
-    return this.#triggerCountsByFn.has(fnId)
+    return this.#triggersByFn.has(fnId)
+  }
+
+  triggersOf(fnId: string): readonly Trigger[] {
+    return this.#triggersByFn.get(fnId) ?? []
   }
 
   appByName(name: string): App | undefined {
@@ -227,7 +231,7 @@ export class RouteTable implements Routes {
     this.#fns = other.#fns
     this.#fnIdsByApp = other.#fnIdsByApp
     this.#triggers = other.#triggers
-    this.#triggerCountsByFn = other.#triggerCountsByFn
+    this.#triggersByFn = other.#triggersByFn
     this.#addresses = other.#addresses
     this.#clusterVersion = other.#clusterVersion
   }
@@ -294,7 +298,10 @@ export class RouteTable implements Routes {
     if (old !== undefined) {
       this.#addresses.remove(old)
       this.#triggers.delete(id)
-      this.#countTrigger(old, -1)
+      this.#listTriggers(
+        old.fnId,
+        this.triggersOf(old.fnId).filter(one => one !== old),
+      )
     }
     if (row !== null) this.#putTrigger(row)
   }
@@ -325,14 +332,17 @@ export class RouteTable implements Routes {
 
   #putTrigger(trigger: Trigger): void {
     this.#triggers.set(trigger.id, trigger)
-    this.#countTrigger(trigger, 1)
+    const all = [...this.triggersOf(trigger.fnId), trigger]
+    this.#listTriggers(
+      trigger.fnId,
+      all.sort((a, b) => (a.id < b.id ? -1 : 1)),
+    )
     this.#addresses.put(trigger)
   }
 
-  #countTrigger({ fnId }: Trigger, change: 1 | -1): void {
-    const count = (this.#triggerCountsByFn.get(fnId) ?? 0) + change
-    if (count > 0) this.#triggerCountsByFn.set(fnId, count)
-    else this.#triggerCountsByFn.delete(fnId)
+  #listTriggers(fnId: string, triggers: readonly Trigger[]): void {
+    if (triggers.length > 0) this.#triggersByFn.set(fnId, triggers)
+    else this.#triggersByFn.delete(fnId)
   }
 }
 

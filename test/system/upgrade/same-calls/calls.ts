@@ -122,7 +122,6 @@ const forgeries: readonly Field[] = [
   ['Fnd-Params', 'id=forged'],
 ]
 
-/** A node without trusted proxies passes these on as they are, and others replace them. */
 const forwarding = (word: string): Field[] => [
   ['X-Forwarded-For', word],
   ['X-Forwarded-Proto', word],
@@ -155,7 +154,8 @@ function forgedFields(choices: Choices, via: Call['via']): Field[] {
   const respelled = choices
     .some([...forgeries, ...forwarding('forged').slice(0, 4)], 4)
     .map(([name, value]): Field => [choices.one(respellings)(name), value])
-  const forwarded = { direct: forwarding('forged'), peer: forwarding('claimed'), proxy: [] }[via]
+  // A node of 0.8.0 without trusted proxies, such as the peer, passes these on.
+  const forwarded = via === 'direct' ? forwarding('forged') : []
   return [
     ...choices.some([...forgeries, ...forwarded], 4),
     ...respelled,

@@ -126,7 +126,7 @@ export class Side implements AsyncDisposable {
     const functions: Record<string, object> = {}
     for (const { name, source } of samples) {
       writeFileSync(join(dir, `${name}.js`), `import 'probe'\n${source}\n`)
-      functions[name] = { code: `${name}.js`, ...settings }
+      functions[name] = { code: `${name}.js`, path: `/${name}`, ...settings }
     }
     const config = { OBSERVER: this.#observer.url.origin }
     const project = Bun.YAML.stringify({ name: 'same', config, functions }, null, 2)
@@ -217,7 +217,11 @@ export class Side implements AsyncDisposable {
     }
     const { port } = call.via === 'peer' ? this.#front : this.#home
     const address = call.via === 'proxy' ? { port, localAddress: proxyAddress } : { port }
-    const request = { ...call, target: call.target.replace('FN_ID', id) }
+    // A visitor's call by id or to the queue reaches less than it did in 0.8.0.
+    const needsToken = call.way.startsWith('invoke') || call.mode === 'detached'
+    const token = needsToken ? [['Fnd-Invoke-Key', this.#home.token] as const] : []
+    const headers = [...call.headers, ...token]
+    const request = { ...call, headers, target: call.target.replace('FN_ID', id) }
     const response = await exchange(address, request, begun.resolve)
     begun.resolve()
     const callId = fieldOf(response.lines, 'fn-call-id')
