@@ -38,7 +38,7 @@ import {
   targetsOn,
 } from './scripts/build/targets.ts'
 import { bundleConsole } from './src/api/console/bundle.ts'
-import { preloadSource } from './src/runtime/fixes/source.ts'
+import { fixesPreloadSource, preloadSource } from './src/runtime/fixes/source.ts'
 import { nodeSources } from './src/runtime/on-node/source.ts'
 import type { EmbeddedLibrary } from './src/store/disk/lmdb-addon.ts'
 
@@ -153,7 +153,8 @@ async function programsPlugin({ isClient }: Target): Promise<BunPlugin> {
       'hashThreadUrl',
       'src/bundler/directory/hash-thread.ts',
     ),
-    'src/runtime/fixes/source.ts': `export const preloadSource = ${JSON.stringify(preloadSource)}`,
+    'src/runtime/fixes/source.ts': `export const preloadSource = ${JSON.stringify(preloadSource)}
+      export const fixesPreloadSource = ${JSON.stringify(fixesPreloadSource)}`,
     ...(!isClient && {
       'src/runtime/source.ts': `const text = ${JSON.stringify(await bundled(runtimeMain))}
         export const runtimeSource = async () => text`,

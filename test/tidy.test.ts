@@ -43,6 +43,7 @@ const entryFiles = [
   'src/console/main.tsx',
   'src/bundler/directory/hash-thread.ts',
   'src/exec/service/package-manager/main.ts',
+  'src/runtime/fixes/fixes-preload.ts',
   'src/runtime/fixes/preload.ts',
   'src/runtime/main.ts',
   'src/runtime/builtins.ts',

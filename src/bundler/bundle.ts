@@ -12,6 +12,7 @@ import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import type { BundleManifest, Manifest } from '../model/manifests/manifest.ts'
 import { bundleFilesMax } from '../model/objects.ts'
+import { hasPermissionFlag } from '../model/services/permission-flag.ts'
 import { bundledPreload } from '../runtime/fixes/names.ts'
 import { preloadSource } from '../runtime/fixes/source.ts'
 import { filesIn, isDataDir } from './files.ts'
@@ -28,7 +29,7 @@ import {
 } from './platform.ts'
 import { type DeclaredSchedule, declaredSchedules } from './schedules.ts'
 import { checkExecutable, filesUsedByScript, isExecutableAt } from './script.ts'
-import { startScriptOf } from './start-script.ts'
+import { type StartScript, startScriptOf } from './start-script.ts'
 import { manifestOf } from './trace/package-json.ts'
 import { servesProject } from './trace/references.ts'
 import { requestUseOf } from './trace/request-use.ts'
@@ -138,6 +139,7 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
   const links = [...traced.links]
     .filter(([from, to]) => from !== to)
     .map(([from, to]) => ({ path: bundlePath(from), target: relativePath(dirname(from), to) }))
+  refusePermissionFlag(project, script)
   if (traced.needsPreload) files.push(preloadFile())
   const preloads = [
     ...(traced.needsPreload ? [bundledPreload] : []),
@@ -179,6 +181,15 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
   const code = traced.own.get(entry) ?? ''
   const schedules = declaredSchedules({ dir: project, entry: { file: entry, code } })
   return { manifest, files, links, inputs: [...tracedFiles.keys()], schedules, notes }
+}
+
+/** A function gets no flags from its start script, on either runtime. */
+function refusePermissionFlag(project: string, script: StartScript | undefined): void {
+  if (!script?.ignored.some(hasPermissionFlag)) return
+  const problem = `the start script of ${project} has --permission, which a function would ignore`
+  throw new CliError('usage', problem, {
+    hint: 'deploy the directory with --mode service --runtime node, or remove the flag',
+  })
 }
 
 function ignoredSettingsNotes(ofScript: readonly string[], ofWrangler: readonly string[]) {

@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import type { Manifest } from '../model/manifests/manifest.ts'
 import { isDecodedByFetch } from './fixes/decoded.ts'
 import { globalDispatcher } from './fixes/dispatcher/choice.ts'
-import { installFixes } from './fixes/install.ts'
-import { bundledPreload, preloadName } from './fixes/names.ts'
+import { preloadInChildren } from './fixes/inheritance.ts'
+import { bundledPreload, fixesPreloadName, preloadName } from './fixes/names.ts'
 import type { ServerInterceptor } from './listen.ts'
 import { awslambda } from './platforms/lambda.ts'
 import { installWorkerEvents } from './platforms/service-worker.ts'
@@ -15,7 +15,8 @@ export function installRuntime(
   interceptor: ServerInterceptor,
   { preloads }: Pick<Manifest, 'preloads'>,
 ): void {
-  installFixes()
+  // The preload has installed the fixes, but the function's variables have replaced `BUN_OPTIONS`.
+  preloadInChildren(join(import.meta.dir, 'bin', fixesPreloadName))
   // The bundle's copy then does nothing. `writeRunFiles` puts this one beside the runtime.
   if (preloads?.includes(bundledPreload)) require(join(import.meta.dir, 'bin', preloadName))
   Object.assign(globalThis, { awslambda, WebSocketPair })

@@ -18,6 +18,7 @@ import {
 } from './named-volumes.ts'
 import { runsOnNode, withAvailableRuntimes } from './node-runtime.ts'
 import { declaredOrder, runsOneCommand } from './order.ts'
+import { honoursPermissionFlag } from './permission-flag.ts'
 import { reachablePrimary } from './primary-check.ts'
 import { checkPortClaims, type PortFacts, publishableService } from './published-ports.ts'
 import { fitsQuota } from './quota.ts'
@@ -30,7 +31,7 @@ import { rolledBackPort } from './visitors.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
 
 /** Rules that apply even before a trial start has shown whether an image is a service. */
-const limits: readonly Rule[] = [fitsProcess, fitsQuota, runsOnNode]
+const limits: readonly Rule[] = [fitsProcess, fitsQuota, runsOnNode, honoursPermissionFlag]
 
 const rules: readonly Rule[] = [
   ...limits,

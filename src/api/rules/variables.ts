@@ -107,6 +107,18 @@ function variablesOf(state: AppState, fnIds: Iterable<string>): Variable[] {
   })
 }
 
+/** The value that a function's instances get: a secret wins over config, and its own over the app's. */
+export function effectiveValueOf(
+  state: AppState,
+  fnId: string,
+  name: string,
+  facts: Facts,
+): string | undefined {
+  const all = variablesOf(state, [fnId]).filter(one => one.name === name)
+  const found = all.findLast(one => one.kind === 'secrets') ?? all.at(-1)
+  return found && plaintextOf(state, found, facts)
+}
+
 function portsOf({ app, fns }: AppState): Set<string> {
   const all = Array.from(fns.values(), ({ fn }) => fn)
   const services = all.map(fn => ({ name: fn.name, tcpPorts: tcpPortsOf(fn) }))

@@ -1,11 +1,12 @@
 /** Builds the bundle of a web service: its whole directory, and the commands that run it. */
 import { existsSync, realpathSync } from 'node:fs'
-import { join, relative, resolve } from 'node:path'
+import { dirname, join, relative, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { npmVariables, type ServiceManifest } from '../../model/manifests/service.ts'
-import type { BundleContent } from '../bundle.ts'
+import type { BundleContent, BundleFile } from '../bundle.ts'
 import { railsKeyWarnings } from '../deployment-files.ts'
 import { type DirectoryOptions, describeLeftOut, listDirectory } from '../directory/list.ts'
+import { isInstalled } from '../directory/rules.ts'
 import { slashed } from '../platform.ts'
 import { declaredSchedules } from '../schedules.ts'
 import { startOf } from '../script.ts'
@@ -14,6 +15,7 @@ import { statOf } from '../trace/references.ts'
 import { trace } from '../trace/trace.ts'
 import { ignoredDatabaseWarnings } from './databases.ts'
 import type { ProjectFacts, ServiceMode } from './mode.ts'
+import { findPermissionFlag } from './permission.ts'
 import { unreadWarnings } from './unread.ts'
 
 export interface ServiceOptions extends DirectoryOptions {
@@ -36,6 +38,7 @@ export function bundleService(
   const { node } = Object(json.engines)
   const commands = { ...processes, ...(mode.start !== undefined && { web: mode.start }) }
   const env = { ...npmVariables(json), ...rubyEnv(dir, Object.values(commands)), ...mode.env }
+  const permissionFlagIn = findPermissionFlag(realpathSync(dir), commands, ownPackagesIn(files))
   const manifest: ServiceManifest = {
     version: 1,
     kind: 'service',
@@ -43,6 +46,7 @@ export function bundleService(
     processes: commands,
     ...(typeof node === 'string' && { engines: { node } }),
     ...(Object.keys(env).length > 0 && { env }),
+    ...(permissionFlagIn && { permissionFlagIn }),
   }
   const notes = [
     ...describeLeftOut(leftOut),
@@ -60,6 +64,14 @@ export function bundleService(
   const inputDir = resolve(dir)
   const schedules = declaredSchedules({ dir: inputDir })
   return { manifest, files, links, dirs, omitted, inputs: [], inputDir, schedules, notes }
+}
+
+function ownPackagesIn(files: readonly BundleFile[]): string[] {
+  return files.flatMap(({ path, content }) =>
+    path.endsWith('/package.json') && !isInstalled(path) && 'file' in content
+      ? dirname(content.file)
+      : [],
+  )
 }
 
 /** Without these, Rack, Sinatra and Rails run in development mode, and show debug pages. */

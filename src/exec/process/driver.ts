@@ -15,6 +15,7 @@ import { containerBundleError, type Manifest } from '../../model/manifests/manif
 import { nodeSupportIn } from '../../model/manifests/on-node.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
 import type { SiteManifest } from '../../model/manifests/site.ts'
+import { fixesPreloadName, preloadFlag } from '../../runtime/fixes/names.ts'
 import type { RuntimeJob } from '../../runtime/start.ts'
 import type { Driver, FnSpec, Instance, Isolation, OutputSink, StartSpec } from '../driver.ts'
 import { removeTree } from '../files/remove-tree.ts'
@@ -426,13 +427,15 @@ export class ProcessDriver implements Driver {
     memoryBytesMax: number | undefined,
     { flags = [], env, concurrency, owner }: RuntimeOptions = {},
   ): Omit<ProcessSpec, 'name'> {
-    const { fndPath, runtimePath } = this.#host.sandbox
+    const { fndPath, runtimePath, binDir } = this.#host.sandbox
+    // A variable, unlike a flag, also reaches the children of `Bun.spawn`.
+    const BUN_OPTIONS = `${preloadFlag(join(binDir, fixesPreloadName))} ${env?.BUN_OPTIONS ?? ''}`
     const { requestHeadBytesMax = runtimeHeadBytes } = this.#options
     return {
       path: fndPath,
       // Code runs as it was deployed: Bun would fetch what an import does not find.
       argv: ['fnd', '--no-install', headSizeFlag(requestHeadBytesMax), ...flags, runtimePath],
-      env: { ...baseEnv, ...runtimeEnv, ...env, BUN_BE_BUN: '1' },
+      env: { ...baseEnv, ...runtimeEnv, ...env, BUN_BE_BUN: '1', BUN_OPTIONS },
       cwd: '/',
       fnDir,
       network,

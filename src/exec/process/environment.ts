@@ -1,5 +1,8 @@
 /** The environment variables with which programs and runtimes start. */
+
+import { shellQuote } from '../../base/text.ts'
 import type { Manifest } from '../../model/manifests/manifest.ts'
+import { preloadFlag } from '../../runtime/fixes/names.ts'
 
 export type Env = Readonly<Record<string, string>>
 
@@ -64,7 +67,15 @@ export function startEnvOf({ nativeEnv }: Pick<Manifest, 'nativeEnv'>, env: Env)
 }
 
 /** The wrapper for the commands `node` and `bun`, for hosts on which they are not installed. */
-export function runtimeScript(fndPath: string, variables = ''): string {
-  const path = `'${fndPath.replaceAll("'", `'\\''`)}'`
-  return `#!/bin/sh\nBUN_BE_BUN=1 ${variables} exec ${path} --no-install "$@"\n`
+export function runtimeScript(fndPath: string, preloadPath: string, variables = ''): string {
+  return `#!/bin/sh
+${keepPreloadLine(preloadPath)}
+BUN_BE_BUN=1 ${variables} exec ${shellQuote(fndPath)} --no-install "$@"
+`
+}
+
+/** A caller may replace or clear `BUN_OPTIONS`, and the runtime would then lack its fixes. */
+export function keepPreloadLine(preloadPath: string): string {
+  const flag = shellQuote(preloadFlag(preloadPath))
+  return `case $BUN_OPTIONS in *${flag}*) ;; *) export BUN_OPTIONS=${flag}" $BUN_OPTIONS" ;; esac`
 }

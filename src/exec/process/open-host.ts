@@ -68,7 +68,7 @@ export async function openHost(options: HostOptions): Promise<OpenedHost> {
   const sandboxOptions = await writeRunFiles(runDir)
   const uids = new UidRange(ownBlock(hash.readUInt16BE(0)), readIdMaps())
   const { sandbox, refusal } = chooseSandbox(options, sandboxOptions, uids)
-  writeRuntimeCommands(sandboxOptions.binDir, sandbox.fndPath)
+  writeRuntimeCommands(sandboxOptions.binDir, sandbox)
   const groups = openCgroups(name, options.onNotDelegated)
   await groups.cgroups?.sweep()
   if (sandbox.level === 'namespaces' && uids.isExclusive) {

@@ -1,8 +1,8 @@
 /** Writes the files that every instance reads under its own uid, whatever the umask is. */
 import { chmodSync, constants, copyFileSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { preloadName } from '../../runtime/fixes/names.ts'
-import { preloadSource } from '../../runtime/fixes/source.ts'
+import { fixesPreloadName, preloadName } from '../../runtime/fixes/names.ts'
+import { fixesPreloadSource, preloadSource } from '../../runtime/fixes/source.ts'
 import { runtimeSource } from '../../runtime/source.ts'
 import { runtimeScript } from './environment.ts'
 import { initFile } from './init.ts'
@@ -17,6 +17,7 @@ export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {
   writeFile(join(binDir, 'php-env.ini'), phpSettings, 0o644)
   writeFile(join(binDir, initFile.name), initFile.bytes, 0o500)
   writeFile(join(binDir, preloadName), preloadSource, 0o644)
+  writeFile(join(binDir, fixesPreloadName), fixesPreloadSource, 0o644)
   return {
     mountPoint: makeDir(join(runDir, 'root'), 0o755),
     fndPath: executableForAll(runDir),
@@ -26,9 +27,13 @@ export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {
   }
 }
 
-/** Writes the commands `node` and `bun`. `fndPath` is the executable as instances see it. */
-export function writeRuntimeCommands(binDir: string, fndPath: string): void {
-  for (const name of ['node', 'bun']) writeFile(join(binDir, name), runtimeScript(fndPath), 0o755)
+/** Writes the commands `node` and `bun`. `seen` has the paths as instances see them. */
+export function writeRuntimeCommands(
+  binDir: string,
+  seen: { readonly fndPath: string; readonly binDir: string },
+): void {
+  const script = runtimeScript(seen.fndPath, join(seen.binDir, fixesPreloadName))
+  for (const name of ['node', 'bun']) writeFile(join(binDir, name), script, 0o755)
 }
 
 /** Writes the programs that run a function on the host's Node, which most hosts never need. */

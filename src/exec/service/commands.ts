@@ -1,10 +1,17 @@
 /** The commands that a service finds on its PATH, and the rest of its environment. */
 import { chmodSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { shellQuote } from '../../base/text.ts'
 import { preloadFlag, preloadName } from '../../runtime/fixes/names.ts'
 import { preloadSource } from '../../runtime/fixes/source.ts'
 import { cutDestroyedResponses, rethrowHandlerErrors } from '../../runtime/node-errors.ts'
-import { baseEnv, type Env, runtimeEnv, runtimeScript } from '../process/environment.ts'
+import {
+  baseEnv,
+  type Env,
+  keepPreloadLine,
+  runtimeEnv,
+  runtimeScript,
+} from '../process/environment.ts'
 import { nodeHeapFlags } from '../process/languages/heaps.ts'
 import { packageManagerSource } from './package-manager/source.ts'
 import { serveExportsOnlyAsBun } from './preload.ts'
@@ -15,11 +22,10 @@ export const sandboxCommandsDir = '/.fnd/commands'
 /** Procfiles are written for bash, which Heroku runs them with. */
 export const shellPath = existsSync('/bin/bash') ? '/bin/bash' : '/bin/sh'
 
-const quote = (text: string) => `'${text.replaceAll("'", `'\\''`)}'`
-
 /** Writes the commands to `dir`. `seenDir` and `fndPath` are paths as instances see them. */
 export function writeCommands(dir: string, seenDir: string, fndPath: string): void {
-  const runner = `BUN_BE_BUN=1 ${quote(fndPath)} --no-env-file ${quote(`${seenDir}/scripts.js`)}`
+  const runner = `BUN_BE_BUN=1 ${shellQuote(fndPath)} --no-env-file ${shellQuote(`${seenDir}/scripts.js`)}`
+  const preloadPath = join(seenDir, preloadName)
   const runScript = (tool: string) =>
     `command=$(BUN_OPTIONS= ${runner} ${tool} "$@") || exit; eval "$command"; exit`
   const manager = (name: string) => [`any/${name}`, `#!/bin/sh\n${runScript(name)}\n`]
@@ -29,18 +35,19 @@ export function writeCommands(dir: string, seenDir: string, fndPath: string): vo
 (${rethrowHandlerErrors})(${cutDestroyedResponses});
 (${serveExportsOnlyAsBun})()\n`,
     'scripts.js': packageManagerSource,
-    'any/bun': runtimeScript(fndPath, 'FND_AS_NODE='),
+    'any/bun': runtimeScript(fndPath, preloadPath, 'FND_AS_NODE='),
     // Under the name `node`, Bun takes Node's arguments, except these. It ignores NODE_OPTIONS.
     'embedded/node': `#!/bin/sh
+${keepPreloadLine(preloadPath)}
 case $1 in
 -v | --version) echo ${process.version}; exit ;;
 '' | -) [ -t 0 ] || {
   [ $# -eq 0 ] || shift
-  BUN_BE_BUN=1 FND_AS_NODE=1 exec ${quote(fndPath)} run --no-env-file - "$@"
+  BUN_BE_BUN=1 FND_AS_NODE=1 exec ${shellQuote(fndPath)} run --no-env-file - "$@"
 } ;;
 --run) shift; ${runScript('node run')} ;;
 esac
-BUN_BE_BUN=1 FND_AS_NODE=1 exec ${quote(`${seenDir}/node`)} $NODE_OPTIONS "$@"
+BUN_BE_BUN=1 FND_AS_NODE=1 exec ${shellQuote(`${seenDir}/node`)} $NODE_OPTIONS "$@"
 `,
     // Start scripts often replace NODE_OPTIONS.
     'host/node': `#!/bin/sh

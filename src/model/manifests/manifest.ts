@@ -145,7 +145,7 @@ function filesFrom({ mounts, hasOuterLinks }: Record<string, unknown>): FilesMan
 }
 
 function serviceFrom(fields: Record<string, unknown>): ServiceManifest {
-  const { processes, engines, env } = fields
+  const { processes, engines, env, permissionFlagIn } = fields
   const cwd = pathFrom(fields, 'cwd')
   if (!isTextMap(processes) || Object.keys(processes).length === 0) {
     throw invalid('processes must be an object with at least one command')
@@ -165,6 +165,7 @@ function serviceFrom(fields: Record<string, unknown>): ServiceManifest {
     processes,
     ...(engines?.node && { engines: { node: engines.node } }),
     ...(env && { env }),
+    ...(typeof permissionFlagIn === 'string' && { permissionFlagIn }),
   }
 }
 

@@ -11,6 +11,8 @@ export interface ServiceManifest {
   readonly engines?: { readonly node?: string }
   /** Variables of every process, unless the config sets them. */
   readonly env?: Readonly<Record<string, string>>
+  /** Where the commands, or the scripts that they call, give `--permission` to Node. */
+  readonly permissionFlagIn?: string
 }
 
 /** What a new web service gets where it differs from a function. */

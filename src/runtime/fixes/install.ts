@@ -1,6 +1,7 @@
 import { honourDispatchers } from './dispatcher/install.ts'
 import { completeFetchResults } from './fetch-results.ts'
 import { isFirst } from './once.ts'
+import { refuseOtherSchemes } from './schemes.ts'
 
 /**
  * Removes differences between Bun and Node, in every function and service on the embedded runtime.
@@ -8,6 +9,7 @@ import { isFirst } from './once.ts'
  */
 export function installFixes(): void {
   if (!isFirst('fixes')) return
+  refuseOtherSchemes()
   honourDispatchers()
   completeFetchResults()
 }

@@ -1,7 +1,10 @@
-/** The names under which `preload.ts` is stored. */
+/** The names under which the preloads are stored. */
 
 /** The log recognises the file's frames by this name, so it must differ from a project's files. */
 export const preloadName = 'fnd-preload.js'
+
+/** The name of `fixes-preload.ts`. */
+export const fixesPreloadName = 'fnd-fixes.js'
 
 /** The copy at the root of a function's bundle. A manifest that lists it asks for the preload. */
 export const bundledPreload = 'fnd-preload.cjs'

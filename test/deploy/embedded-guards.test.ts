@@ -1,0 +1,81 @@
+/** What Node would forbid is forbidden on the embedded runtime too, or its deploy is refused. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd } from '../e2e/fnd.ts'
+import { Workspace } from './workspace.ts'
+
+setDefaultTimeout(120_000)
+const fnd = new Fnd()
+beforeAll(() => fnd.start())
+afterAll(() => fnd[Symbol.asyncDispose]())
+
+const probes = {
+  'probe.mjs': `export async function probe() {
+      const own = import.meta.url
+      const inputs = [own, own.replace('file', ' Fi\\tLE'), new URL(own), new Request(own), { url: own }, [own]]
+      const results = [...inputs, 's3://127.0.0.1/key'].map(one =>
+        fetch(one).then(() => 'read', error => error.name + ': ' + error.message))
+      return [...new Set(await Promise.all(results)), await (await fetch('data:,ok')).text()].join()
+    }`,
+  'thread.mjs': `import { probe } from './probe.mjs'
+    process.getBuiltinModule('node:worker_threads').parentPort.postMessage(await probe())`,
+  'child.mjs': "import { probe } from './probe.mjs'; console.log(await probe())",
+  'all.mjs': `import { execFileSync } from 'node:child_process'
+    import { once } from 'node:events'
+    import { Worker as Thread } from 'node:worker_threads'
+    import { probe } from './probe.mjs'
+    const [thread, child] = ['thread', 'child'].map(name => import.meta.dirname + '/' + name + '.mjs')
+    export default async () => [
+      await probe(),
+      (await once(new Thread(thread), 'message'))[0],
+      (await once(new Worker(thread), 'message'))[0].data,
+      execFileSync(process.execPath, [child]),
+      execFileSync('bun', [child], { env: { PATH: process.env.PATH } }),
+      Bun.spawnSync([process.execPath, child]).stdout,
+    ].map(one => String(one).trim()).join('\\n')`,
+  'server.mjs': `import { createServer } from 'node:http'
+    import all from './all.mjs'
+    createServer(async (_, response) => response.end(await all())).listen(process.env.PORT)`,
+}
+
+test.each([
+  ['function', '--entry all.mjs'],
+  ['service', '--runtime embedded'],
+])('fetch reads no file in a %s, its threads or its children', async (name, flags) => {
+  using user = new Workspace(fnd, { ...probes, Procfile: 'web: node server.mjs' })
+  await user.ok(`deploy . --app fetches --name ${name} --memory 512 ${flags}`)
+  const results = (await user.get(`/t/fetches/${name}`)).split('\n')
+  expect(results).toEqual(Array(6).fill('TypeError: fetch failed,ok'))
+})
+
+const start = 'node --permission --allow-fs-read=* --allow-net server.js'
+const restricted = {
+  Procfile: 'web: npm start',
+  'package.json': JSON.stringify({ scripts: { start } }),
+  'server.js': `require('http')
+    .createServer((_, response) => response.end(String(process.permission?.has('child'))))
+    .listen(process.env.PORT)`,
+}
+
+test('a service with --permission runs only on Node', async () => {
+  using user = new Workspace(fnd, restricted)
+  const deploy = 'deploy . --app strict --name web'
+  const refusal = 'web has --permission in the script start of package.json'
+  expect(await user.fails(`${deploy} --no-check`)).toContain(refusal)
+  expect(await user.fails(`${deploy} --mode function`)).toContain('a function would ignore')
+  user.write({ 'package.json': JSON.stringify({ scripts: { start }, engines: { node: '1' } }) })
+  expect(await user.fails(`${deploy} --runtime node`)).toContain('it needs Node 1')
+
+  user.write(restricted)
+  await user.ok(`${deploy} --runtime node`)
+  expect(await user.get('/t/strict/web/')).toBe('false')
+  expect(await user.fails('fns update strict/web --runtime embedded')).toContain(refusal)
+})
+
+test('NODE_OPTIONS cannot ask the embedded runtime for --permission', async () => {
+  using user = new Workspace(fnd, { 'a.ts': "export default () => 'a'" })
+  const refusal = 'a has --permission in NODE_OPTIONS'
+  const variable = 'NODE_OPTIONS=--experimental-permission'
+  expect(await user.fails(`deploy a.ts --app options --config ${variable}`)).toContain(refusal)
+  await user.ok('deploy a.ts --app options')
+  expect(await user.fails(`config set options ${variable}`)).toContain(refusal)
+})
