@@ -1,10 +1,19 @@
 /** Hashes what a Docker build sees of a directory, so that a change is found without a build. */
-import { createReadStream, type Dirent, readdirSync, readlinkSync, statSync } from 'node:fs'
+import {
+  createReadStream,
+  type Dirent,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  statSync,
+} from 'node:fs'
 import { join, resolve } from 'node:path'
 import { isBackupOrItsKey } from './backup-files.ts'
+import { isDockerfile } from './deployment-files.ts'
 import { isInstalled, isVersionControl } from './directory/rules.ts'
 import { type DockerIgnore, readDockerIgnore } from './dockerignore.ts'
 import { isDataDir } from './files.ts'
+import { type IgnoreOptions, readIgnoreRules } from './ignore-rules.ts'
 
 /** `dockerfile` is relative to `dir`. Its own ignore file takes precedence, as in BuildKit. */
 export function ignoreRulesOfBuild(dir: string, dockerfile: string): DockerIgnore {
@@ -41,6 +50,25 @@ function selectSources(all: [string, Dirent][], sources: readonly string[]): [st
     if (matches.length > 0) selected.push([path, entry])
   }
   return selected
+}
+
+/** The files that a build can copy although `.fndignore` names them, relative to `dir`. */
+export function ignoredInContext(
+  dir: string,
+  dockerfile: string,
+  { sources, projectDir }: IgnoreOptions & { readonly sources: readonly string[] | undefined },
+): string[] {
+  const root = realpathSync(dir)
+  const rules = readIgnoreRules(root, projectDir)
+  if (rules.isEmpty) return []
+  const all = [...entriesBelow(dir, '', ignoreRulesOfBuild(dir, dockerfile))]
+  // These describe the build, and a service that is deployed without one has no use for them.
+  const isRecipe = (path: string) =>
+    /(?:^|\/|\.)(?:docker|fnd)ignore$/.test(path) || isDockerfile(path)
+  return (sources ? selectSources(all, sources) : all)
+    .filter(([path, entry]) => !entry.isDirectory() && rules.ignores(join(root, path)))
+    .map(([path]) => path)
+    .filter(path => !isRecipe(path))
 }
 
 /** The backups of fnd and their keys that a build can copy, relative to `dir`. */

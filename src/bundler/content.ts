@@ -1,13 +1,15 @@
 /** Turns a file or directory into bundle content. The tracer is loaded only when it is needed. */
 import { existsSync, realpathSync, statSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
 import { isWholeApp } from '../model/manifests/manifest.ts'
 import { isBackupOrItsKey } from './backup-files.ts'
 import type { BundleContent } from './bundle.ts'
 import type { LeftOutReason } from './directory/rules.ts'
+import type { IgnoreOptions } from './ignore-rules.ts'
 import type { NativeOptions } from './native/misfits.ts'
 import { type Overrides, withOverrides } from './overrides.ts'
+import { isWithin } from './platform.ts'
 import { unreadPm2Text } from './pm2.ts'
 import {
   asksForFunction,
@@ -20,7 +22,12 @@ import {
 } from './service/mode.ts'
 import type { RuleSupport } from './static/rule-warnings.ts'
 
-export interface CodeOptions extends ModeOptions, Overrides, NativeOptions, RuleSupport {
+export interface CodeOptions
+  extends ModeOptions,
+    Overrides,
+    NativeOptions,
+    RuleSupport,
+    IgnoreOptions {
   /** The files given with `--env-file`, which are left out of the bundle, and their variables. */
   readonly envFile?: {
     readonly paths: readonly string[]
@@ -78,7 +85,8 @@ export async function buildBundleContent(
       if (unreadPm2 === undefined || !(cause instanceof CliError)) throw cause
       throw cause.with({ hint: [cause.hint ?? [], unreadPm2].flat().join('; ') })
     })
-    content = withoutFiles(traced, file => envFiles.includes(file))
+    content = await withoutIgnored(traced, path, options)
+    content = withoutFiles(content, file => envFiles.includes(file))
     content = leaveOut(content, 'backup of fnd, or its key', isBackupOrItsKey)
   }
   const isDetected = mode.kind === 'function' && facts !== undefined && !asksForFunction(options)
@@ -103,6 +111,34 @@ async function withDockerIgnore(path: string, content: BundleContent): Promise<B
     ? content
     : leaveOut(content, 'deployment file', ignoredDeploymentFiles(dir))
   return { ...lean, notes: [...(lean.notes ?? []), ...dockerIgnoreWarnings(dir, lean)] }
+}
+
+/**
+ * Applies `.fndignore` to a function, even to files that its code names. The packages that it
+ * loads stay, because only the needed ones are deployed anyway.
+ */
+async function withoutIgnored(
+  content: BundleContent,
+  path: string,
+  options: CodeOptions,
+): Promise<BundleContent> {
+  const { readIgnoreRules } = await import('./ignore-rules.ts')
+  const { nearestDirWith } = await import('./trace/references.ts')
+  const real = realpathSync(path)
+  const dir = statSync(real).isDirectory() ? real : dirname(real)
+  const rules = readIgnoreRules(dir, options.projectDir ?? nearestDirWith(dir, 'package.json'))
+  const included = (options.include ?? []).map(one => realpathSync(one))
+  const entry = isWholeApp(content.manifest) ? undefined : content.manifest.entry
+  const removed = content.files.filter(({ path, origin, content }) => {
+    const file = origin ?? ('file' in content ? realpathSync(content.file) : undefined)
+    if (file === undefined || path === entry || /(?:^|\/)node_modules\//.test(path)) return false
+    return rules.ignores(file) && !included.some(one => isWithin(file, one))
+  })
+  if (removed.length === 0) return content
+  const { describeLeftOut } = await import('./directory/list.ts')
+  const notes = describeLeftOut(removed.map(({ path }) => ({ path, reason: '.fndignore' })))
+  const files = [...new Set(content.files).difference(new Set(removed))]
+  return { ...content, files, notes: [...(content.notes ?? []), ...notes] }
 }
 
 /** Removes files from a function, with a note that names them. */

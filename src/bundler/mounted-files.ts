@@ -1,15 +1,6 @@
 /** Packs the files and folders that a project mounts in the containers of a service. */
-import {
-  existsSync,
-  lstatSync,
-  readdirSync,
-  readFileSync,
-  readlinkSync,
-  realpathSync,
-  type Stats,
-} from 'node:fs'
+import { existsSync, lstatSync, readdirSync, readlinkSync, realpathSync, type Stats } from 'node:fs'
 import { basename, join, posix } from 'node:path'
-import ignore from 'ignore'
 import { CliError } from '../base/cli-error.ts'
 import {
   bundlePathOf,
@@ -20,11 +11,12 @@ import {
 import { isOuterLink } from '../model/manifests/manifest.ts'
 import { isMountTarget } from '../model/settings/container-setting-types.ts'
 import type { BundleContent, BundleFile, BundleLink } from './bundle.ts'
+import { type IgnoreOptions, readIgnoreRules } from './ignore-rules.ts'
 import { checkLink, type ProjectMount } from './mounted-links.ts'
 import { isFileManagerData, slashed } from './platform.ts'
 import { isExecutableAt } from './script.ts'
 
-export interface MountSource extends FileMount {
+export interface MountSource extends FileMount, IgnoreOptions {
   /** An absolute path, or the content of a file. */
   readonly source: string | Uint8Array
   /** Relative paths that are left out, like those that another mount covers. */
@@ -41,7 +33,7 @@ interface Listing {
   readonly notes: string[]
 }
 
-interface SourcePlace {
+interface SourcePlace extends IgnoreOptions {
   /** The path in the bundle. */
   readonly path: string
   readonly target: string
@@ -74,7 +66,8 @@ export function packMountedFiles(
     ...otherTargets.map(target => ({ target })),
     ...projectMounts,
   ]
-  for (const [index, { source, target, isReadOnly, volume, ignored = [] }] of sources.entries()) {
+  for (const [index, mount] of sources.entries()) {
+    const { source, target, isReadOnly, volume, ignored = [], projectDir } = mount
     const path = bundlePathOf({ target }, index)
     if (typeof source !== 'string') {
       listing.files.push({ path, content: source, isExecutable: false })
@@ -86,7 +79,7 @@ export function packMountedFiles(
       // In a volume, the server creates the mount points that are missing.
       const mountPoints = isReadOnly && volume === undefined ? below : []
       const place = { path, target, hidden: [...below, ...ignored], mountPoints, reachable }
-      addSource(listing, realpathSync(source), place)
+      addSource(listing, realpathSync(source), { ...place, projectDir })
       checkMountPoints(source, mountPoints)
     } catch (cause) {
       if (cause instanceof CliError) throw cause
@@ -135,8 +128,7 @@ function checkMountPoints(source: string, inner: readonly string[]): void {
 function addSource(listing: Listing, root: string, place: SourcePlace): void {
   const { path: at, hidden, mountPoints, reachable } = place
   const rulesFile = join(root, '.fndignore')
-  const rules = ignore().add('.git')
-  if (existsSync(rulesFile)) rules.add(readFileSync(rulesFile, 'utf8'))
+  const rules = readIgnoreRules(root, place.projectDir)
   const visit = (below: string): void => {
     const [file, path] = [join(root, below), posix.join(at, below)]
     const stat = lstatSync(file)
@@ -152,7 +144,8 @@ function addSource(listing: Listing, root: string, place: SourcePlace): void {
       listing.dirs.push(path)
       for (const entry of readdirSync(file, { withFileTypes: true })) {
         const inner = posix.join(below, entry.name)
-        const isIgnored = rules.ignores(entry.isDirectory() ? `${inner}/` : inner)
+        const verdict = rules.verdictOn(join(root, inner), entry.isDirectory())
+        const isIgnored = verdict ? verdict === 'ignored' : entry.name === '.git'
         if (!isIgnored && !isFileManagerData(entry.name)) visit(inner)
       }
     } else if (stat.isSymbolicLink()) {

@@ -103,10 +103,10 @@ test("a service brings a parent's packages that it uses without declaring them",
 })
 
 test('a function says what it ignores', async () => {
-  const files = { ...server, Procfile: 'web: node dist/a.js\nrelease: b\noops', '.fndignore': '' }
+  const files = { ...server, Procfile: 'web: node dist/a.js\nrelease: b\noops' }
   const { notes = [] } = await bundle(files)
   expect(notes[1]).toContain('Procfile:3: write')
-  expect(notes[2]).toStartWith("a function ignores the Procfile's release and .fndignore;")
+  expect(notes[2]).toStartWith("a function ignores the Procfile's release;")
 })
 
 test('flags force either mode', async () => {

@@ -11,7 +11,8 @@ afterAll(() => fnd[Symbol.asyncDispose]())
 const probes = {
   'probe.mjs': `export async function probe() {
       const own = import.meta.url
-      const inputs = [own, own.replace('file', ' Fi\\tLE'), new URL(own), new Request(own), { url: own }, [own]]
+      const disguised = own.replace('file', ' Fi\\tLE')
+      const inputs = [own, disguised, new URL(own), new Request(own), { url: own }, [own]]
       const results = [...inputs, 's3://127.0.0.1/key'].map(one =>
         fetch(one).then(() => 'read', error => error.name + ': ' + error.message))
       return [...new Set(await Promise.all(results)), await (await fetch('data:,ok')).text()].join()
@@ -23,7 +24,7 @@ const probes = {
     import { once } from 'node:events'
     import { Worker as Thread } from 'node:worker_threads'
     import { probe } from './probe.mjs'
-    const [thread, child] = ['thread', 'child'].map(name => import.meta.dirname + '/' + name + '.mjs')
+    const [thread, child] = ['thread', 'child'].map(one => import.meta.dirname + '/' + one + '.mjs')
     export default async () => [
       await probe(),
       (await once(new Thread(thread), 'message'))[0],

@@ -107,7 +107,7 @@ function variablesOf(state: AppState, fnIds: Iterable<string>): Variable[] {
   })
 }
 
-/** The value that a function's instances get: a secret wins over config, and its own over the app's. */
+/** A secret wins over config, and a function's own value over the app's. */
 export function effectiveValueOf(
   state: AppState,
   fnId: string,

@@ -10,20 +10,19 @@ import {
   type Stats,
 } from 'node:fs'
 import { dirname, join, relative, resolve, sep } from 'node:path'
-import type { Ignore } from 'ignore'
 import { CliError } from '../../base/cli-error.ts'
 import { lenientTextOf } from '../../base/text.ts'
 import { treeFilesMax } from '../../model/objects.ts'
 import type { BundleFile, BundleLink } from '../bundle.ts'
 import { ignoredDeploymentFiles } from '../deployment-files.ts'
 import { isDataDir, isInDataDir } from '../files.ts'
+import { type IgnoreOptions, type IgnoreRules, readIgnoreRules } from '../ignore-rules.ts'
 import { commonRoot, isBelow, isWithin, relativePath, slashed } from '../platform.ts'
 import { isExecutableAt } from '../script.ts'
-import { decodeText } from '../trace/source.ts'
-import { defaultReason, ignoreRules, type LeftOutReason } from './rules.ts'
+import { defaultReason, type LeftOutReason } from './rules.ts'
 import { interpreterOf, relocated } from './venv.ts'
 
-export interface DirectoryOptions {
+export interface DirectoryOptions extends IgnoreOptions {
   /** Given with `--include`, as typed. */
   readonly include?: readonly string[]
   /** The files given with `--env-file`. */
@@ -94,7 +93,7 @@ interface Scope {
 /** All paths are absolute, and have no link before their last name. */
 class Listing {
   readonly #project: string
-  readonly #ignore: Ignore | undefined
+  readonly #ignore: IgnoreRules
   readonly #isDeploymentFile: (file: string) => boolean
   readonly #envFiles: ReadonlySet<string>
   readonly #files = new Map<string, Omit<BundleFile, 'path'>>()
@@ -109,14 +108,12 @@ class Listing {
   /** The dependencies that the project and its workspace packages declare, as paths. */
   readonly #declared = new Set<string>()
 
-  constructor(project: string, { include = [], envFiles = [], packages = [] }: DirectoryOptions) {
+  constructor(project: string, options: DirectoryOptions) {
+    const { include = [], envFiles = [], packages = [], projectDir } = options
     this.#project = project
     this.#envFiles = new Set(envFiles.flatMap(path => realPathOf(path) ?? []))
     this.#isDeploymentFile = ignoredDeploymentFiles(project)
-    const ignoreFile = join(project, '.fndignore')
-    if (existsSync(ignoreFile)) {
-      this.#ignore = ignoreRules(decodeText(ignoreFile, readFileSync(ignoreFile)))
-    }
+    this.#ignore = readIgnoreRules(project, projectDir)
     this.#tops.add(project)
     this.#addDir(project, { start: project.length, usesIgnoreFile: true })
     this.#addDependencies(project, packages)
@@ -186,12 +183,8 @@ class Listing {
   }
 
   #whyLeftOut(path: string, kind: Kind, scope: Scope): LeftOutReason | undefined {
-    if (this.#ignore !== undefined && scope.usesIgnoreFile && isBelow(path, this.#project)) {
-      const name = slashed(path.slice(this.#project.length + 1)) + (kind.isDirectory() ? '/' : '')
-      const { ignored, unignored } = this.#ignore.test(name)
-      if (ignored) return '.fndignore'
-      if (unignored) return undefined
-    }
+    const verdict = scope.usesIgnoreFile && this.#ignore.verdictOn(path, kind.isDirectory())
+    if (verdict) return verdict === 'ignored' ? '.fndignore' : undefined
     if (this.#envFiles.has(path)) return 'environment file'
     if (scope.usesIgnoreFile && !kind.isDirectory() && this.#isDeploymentFile(path)) {
       return 'deployment file'

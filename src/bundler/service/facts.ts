@@ -36,7 +36,6 @@ export function factsOf(dir: string, options: ModeOptions): ProjectFacts {
   return {
     processes,
     procfileError: procfileErrorOf(dir),
-    hasIgnoreFile: existsSync(join(dir, '.fndignore')),
     isPlainSite: isPage && isPlainSite(dir),
     script: standalone === undefined ? script : undefined,
     preset: rows.find(row => row.isBuilt) ?? rows[0],

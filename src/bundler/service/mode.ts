@@ -16,7 +16,6 @@ export interface ProjectFacts {
   readonly processes: Readonly<Record<string, string>>
   /** The first line of the Procfile that does not do what it seems to. */
   readonly procfileError?: string | undefined
-  readonly hasIgnoreFile?: boolean
   /** The project has an `index.html`, and no code to build or run. */
   readonly isPlainSite?: boolean
   /** The start script, after the `prestart` script. */
@@ -136,16 +135,9 @@ function notBuilt({ name, output, adapter, site }: Preset): CliError {
 }
 
 /** Warns of what the project declares, and only a web service would follow. */
-export function ignoredByFunction({
-  processes,
-  procfileError,
-  hasIgnoreFile,
-}: ProjectFacts): string[] {
+export function ignoredByFunction({ processes, procfileError }: ProjectFacts): string[] {
   const types = Object.keys(processes).filter(type => type !== 'web')
-  const ignored = [
-    ...types.map(type => `the Procfile's ${type}`),
-    ...(hasIgnoreFile ? ['.fndignore'] : []),
-  ]
+  const ignored = types.map(type => `the Procfile's ${type}`)
   const warning = `a function ignores ${ignored.join(' and ')}; --mode service makes a web service`
   return [
     ...(procfileError === undefined ? [] : [procfileError]),

@@ -76,7 +76,7 @@ function npmOptionsOf(dir: string): Commands[] {
   return lines.filter(hasPermissionFlag).map(text => ({ place: '.npmrc', text }))
 }
 
-/** Of a script in another language, only the first line is a command. */
+/** A script in another language has a command only in its first line. */
 function shellScriptAt(dir: string, name: string): Commands[] {
   const path = resolve(dir, name)
   if (name.startsWith('/') || !statOf(path)?.isFile()) return []

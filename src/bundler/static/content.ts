@@ -33,7 +33,7 @@ export async function bundleSite(
     })
   }
   try {
-    const listing = listSite(dir, options.envFiles ?? [])
+    const listing = listSite(dir, options.envFiles ?? [], options.projectDir ?? project)
     const { files, leftOut } = listing
     if (files.size === 0) throw new CliError('usage', `${dir} has no files to serve`)
     if (files.has('package.json') && !files.has('index.html')) {

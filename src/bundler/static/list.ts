@@ -1,14 +1,14 @@
 /** Lists the files that a static site publishes. */
-import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { isHiddenPath } from '../../model/manifests/site.ts'
 import type { FileOnDisk } from '../bundle.ts'
 import { holdsCredentials, isDeploymentFile, isDockerfile } from '../deployment-files.ts'
 import type { LeftOut } from '../directory/list.ts'
-import { defaultReason, ignoreRules, type LeftOutReason } from '../directory/rules.ts'
+import { defaultReason, type LeftOutReason } from '../directory/rules.ts'
 import { isDataDir } from '../files.ts'
+import { readIgnoreRules } from '../ignore-rules.ts'
 import { isWithin, relativePath } from '../platform.ts'
-import { decodeText } from '../trace/source.ts'
 
 export interface SiteListing {
   /** By path in the site. A link is listed as the files that it leads to. */
@@ -18,12 +18,13 @@ export interface SiteListing {
 
 const projectFiles = /^(?:node_modules|app\.ya?ml)$|(?:^|\/)func\.(?:ya?ml|json)$/
 
-export function listSite(dir: string, envFiles: readonly string[]): SiteListing {
+export function listSite(
+  dir: string,
+  envFiles: readonly string[],
+  projectDir?: string,
+): SiteListing {
   const root = realpathSync(dir)
-  const ignoreFile = join(root, '.fndignore')
-  const rules = ignoreRules(
-    existsSync(ignoreFile) ? decodeText(ignoreFile, readFileSync(ignoreFile)) : '',
-  )
+  const rules = readIgnoreRules(root, projectDir)
   const files = new Map<string, FileOnDisk>()
   const leftOut: LeftOut[] = []
   const usesDocker = readdirSync(root).some(name => name === '.dockerignore' || isDockerfile(name))
@@ -37,8 +38,8 @@ export function listSite(dir: string, envFiles: readonly string[]): SiteListing 
     if (isHiddenPath(path)) return 'dotfile'
     if (!stat.isFile() && !stat.isDirectory()) return 'socket, pipe or device'
     if (stat.isFile() && isDockerfile(path)) return 'project file'
-    const { ignored, unignored } = rules.test(stat.isFile() ? path : `${path}/`)
-    if (ignored || unignored) return ignored ? '.fndignore' : undefined
+    const verdict = rules.verdictOn(file, !stat.isFile())
+    if (verdict) return verdict === 'ignored' ? '.fndignore' : undefined
     if (projectFiles.test(path)) return 'project file'
     if (stat.isFile() && isPrivate(path)) return 'deployment file'
     if (envFiles.includes(file)) return 'environment file'

@@ -46,7 +46,7 @@ function keepsInit({ services }: Stack, stored: WireFn): boolean {
   return stated === undefined && settingOf(stored, rows.hasInit) === undefined
 }
 
-/** Notes restarts for keys that a release ignored, since an unchanged file now changes its service. */
+/** Notes restarts for keys that a release ignored: an unchanged file changes its service. */
 function noteAppliedKeys({ reading }: Stack, { name, fields }: ProjectFn, stored: WireFn): void {
   const keys = [
     rows.pidsLimit,

@@ -10,6 +10,7 @@ import { isSetToNode } from '../../model/services/runtime.ts'
 import { storedImages } from '../../store/bundles/features.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { type Existing, findExisting } from '../objects.ts'
+import { appDirAbove } from '../project/find.ts'
 import { isHandler, withStdioAdapter } from '../project/stdio-adapter.ts'
 import { tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
@@ -98,7 +99,11 @@ async function fromFiles(
   const { app, name } = options
   const existing = await findExisting(client, options)
   const isForNode = isSetToNode(fnFieldsFrom(options).annotations, existing.fn?.annotations)
-  const content = await buildBundleContent(path, { ...options, isForNode })
+  const content = await buildBundleContent(path, {
+    ...options,
+    isForNode,
+    projectDir: appDirAbove(path),
+  })
   for (const note of content.notes ?? []) terminal.note(note)
   const isSite = content.manifest.kind === 'static'
   if (isSite && /^(dist|build|out|public|_site)\/\1$/.test(`${app}/${name}`)) {
@@ -138,7 +143,11 @@ async function fromDockerfile(
   const repeated = mayKeepBuild(build, options.updateImages)
     ? { fnName: options.name, sourceHash }
     : undefined
-  const buildName = await buildForServer(session, build, stored)
+  const buildName = await buildForServer(
+    session,
+    { ...build, projectDir: appDirAbove(build.dir) },
+    stored,
+  )
   const annotation = {
     [sourceHashKey]: sourceHash,
     ...lastBuildAnnotation(build),

@@ -82,9 +82,10 @@ async function run(session: Session, path: string, options: RunOptions): Promise
   })
 }
 
-function bundle(path: string, options: RunOptions): Promise<BundleContent> {
+async function bundle(path: string, options: RunOptions): Promise<BundleContent> {
+  const { appDirAbove } = await import('../project/find.ts')
   const isForNode = isSetToNode(fnFieldsFrom(options).annotations, undefined)
-  return buildBundleContent(path, { ...options, isForNode })
+  return buildBundleContent(path, { ...options, isForNode, projectDir: appDirAbove(path) })
 }
 
 /** Code beside a project file still runs, but without the file's settings. */

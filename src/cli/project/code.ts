@@ -33,7 +33,7 @@ import { watchedFiles } from '../deploy/watch.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import type { Existing } from '../objects.ts'
 import type { Session } from '../session.ts'
-import { funcFilesIn, isBundleDir, isProjectFile } from './find.ts'
+import { funcFilesIn, isBundleDir, isProjectFile, projectDirOf } from './find.ts'
 import { buildImage, imageNameOf, projectBuildInputs, sourceHashOf } from './image.ts'
 import type { ProjectFn } from './load.ts'
 import { mountedFilesOf } from './mounted-files.ts'
@@ -216,7 +216,9 @@ async function fromDockerfile(job: CodeJob, named: string | undefined): Promise<
   else if (!options.isDry) {
     // A registry decides who gets a pushed image, and several apps may follow an unpinned tag.
     const owner = options.push || fn.fields.pin === false ? '' : job.appName
-    const build = { ...inputs, image, owner, isPushed: options.push === true }
+    // The directory of `fn` has become the context of the build.
+    const projectDir = projectDirOf(job.projectFns.find(one => one.name === fn.name) ?? fn)
+    const build = { ...inputs, image, owner, projectDir, isPushed: options.push === true }
     buildName = await buildImage(session, fn, build, storedBuildOf(job.existing, job.config))
     const built = fn.build && (await findLocalImage(buildName))
     if (built) job.builtIds.set(name, built.id)
@@ -355,6 +357,7 @@ function codeOptionsOf({ fn, options, annotations, config }: CodeJob, path: stri
     ...(main !== undefined && !isService && statOf(path)?.isDirectory() && { entry: main }),
     ...(exec !== undefined && { exec: true, entry: exec }),
     config,
+    projectDir: projectDirOf(fn),
     include: paths('include'),
     exclude: paths('exclude'),
     override: { ...override, ...options.override },

@@ -42,6 +42,24 @@ export function appFileAbove(dir: string): string | undefined {
   return above !== undefined && /^name:/m.test(readTextFile(above)) ? above : undefined
 }
 
+/** The directory of the app.yaml to whose project this file or directory belongs, if any. */
+export function appDirAbove(path: string): string | undefined {
+  const isDirectory = statSync(path, { throwIfNoEntry: false })?.isDirectory()
+  const file = appFileAbove(isDirectory ? path : dirname(path))
+  return file && dirname(file)
+}
+
+/** The top of a function's project. `file` describes the function, and is in `dir`. */
+export function projectDirOf({
+  file,
+  dir,
+}: {
+  readonly file: string
+  readonly dir: string
+}): string {
+  return (funcFileNames.includes(basename(file)) && appDirAbove(dir)) || dir
+}
+
 /** Detects a bundle that `fnd export` unpacked. */
 export function isBundleDir(dir: string): boolean {
   return existsSync(join(dir, 'fnd.json'))

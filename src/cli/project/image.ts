@@ -7,6 +7,7 @@ import { basename, dirname, join, resolve } from 'node:path'
 import {
   type BuildInputs,
   buildInputsOf,
+  type ImageBuild,
   parseBuildSecret,
   type StoredBuild,
 } from '../deploy/build/inputs.ts'
@@ -71,10 +72,7 @@ export function sourceHashOf(fn: ProjectFn, inputs: BuildInputs): Promise<string
 export async function buildImage(
   session: Session,
   fn: ProjectFn,
-  {
-    isPushed,
-    ...build
-  }: BuildInputs & { readonly image: string; readonly owner: string; readonly isPushed: boolean },
+  { isPushed, ...build }: Omit<ImageBuild, 'dir' | 'file'> & { readonly isPushed: boolean },
   stored: StoredBuild,
 ): Promise<string> {
   requireTool()

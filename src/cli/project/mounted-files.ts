@@ -10,19 +10,18 @@ import {
 import type { ProjectMount } from '../../bundler/mounted-links.ts'
 import { volumePathOf } from '../../model/images/mounted-files.ts'
 import { namedMounts } from '../../model/settings/container-setting-types.ts'
+import { projectDirOf } from './find.ts'
 import type { FileField, FuncFile } from './format.ts'
 import type { ProjectFn } from './load.ts'
 
 /** Undefined if it mounts none. `all` are the project's services. Throws `CliError`. */
-export function mountedFilesOf(
-  { dir, fields }: ProjectFn,
-  all: readonly ProjectFn[],
-): MountedFiles | undefined {
+export function mountedFilesOf(fn: ProjectFn, all: readonly ProjectFn[]): MountedFiles | undefined {
+  const { dir, fields } = fn
   const { files = [], named_volumes = '' } = fields
   if (files.length === 0) return undefined
   const named = namedMounts.read(named_volumes) ?? []
   const sources = files.map((file): MountSource => {
-    const source = sourceOf(dir, file)
+    const source = { ...sourceOf(dir, file), projectDir: projectDirOf(fn) }
     const { sync, subpath, ignore } = fields.volume_options?.[source.target] ?? {}
     const name = named.find(({ target }) => target === source.target)?.name
     return sync && name

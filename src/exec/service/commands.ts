@@ -24,7 +24,8 @@ export const shellPath = existsSync('/bin/bash') ? '/bin/bash' : '/bin/sh'
 
 /** Writes the commands to `dir`. `seenDir` and `fndPath` are paths as instances see them. */
 export function writeCommands(dir: string, seenDir: string, fndPath: string): void {
-  const runner = `BUN_BE_BUN=1 ${shellQuote(fndPath)} --no-env-file ${shellQuote(`${seenDir}/scripts.js`)}`
+  const scriptsPath = shellQuote(`${seenDir}/scripts.js`)
+  const runner = `BUN_BE_BUN=1 ${shellQuote(fndPath)} --no-env-file ${scriptsPath}`
   const preloadPath = join(seenDir, preloadName)
   const runScript = (tool: string) =>
     `command=$(BUN_OPTIONS= ${runner} ${tool} "$@") || exit; eval "$command"; exit`

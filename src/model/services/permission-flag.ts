@@ -13,7 +13,7 @@ export function hasPermissionFlag(text: string): boolean {
   return flag.test(text)
 }
 
-/** Whether shell commands give the flag to Node. After the script's name, it is the script's own. */
+/** Whether shell commands give the flag to Node. After a script, it is the script's own. */
 export function passesPermissionFlag(commands: string): boolean {
   return commands
     .replace(/\\\r?\n/g, ' ')

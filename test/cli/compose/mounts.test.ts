@@ -136,6 +136,7 @@ test('a database that .fndignore names does not keep its folder from being synce
   const files = { 'x/code': '', 'x/a.db-wal': '' }
   expect(withWeb('volumes: [./x:/a]', files).refusals.join()).toContain('it has a.db-wal')
   expect(withWeb('volumes: [./x:/a]', { ...files, 'x/.fndignore': 'a.db*' }).refusals).toEqual([])
+  expect(withWeb('volumes: [./x:/a]', { ...files, '.fndignore': '/x/a.db*' }).refusals).toEqual([])
 })
 
 test.each([

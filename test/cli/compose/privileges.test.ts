@@ -46,7 +46,7 @@ test.each([
   expect(withWeb(keys).refusals).toEqual([expect.stringContaining(reason)])
 })
 
-test('an option that lifts a protection, and labels that only route, are no reason to refuse', () => {
+test('an option that lifts a protection, and labels that only route, are accepted', () => {
   const labels = 'labels: [traefik.enable=true, traefik.http.routers.auth.middlewares=gzip]'
   const { refusals, notes } = withWeb(`ports: [80], ${labels}, security_opt: [seccomp=unconfined]`)
   expect(refusals).toEqual([])

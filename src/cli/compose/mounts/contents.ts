@@ -1,9 +1,11 @@
 /** Lists what a mounted folder has, and finds out whether that can be uploaded. Pure. */
 
 import { basename, extname, resolve } from 'node:path'
-import ignore, { type Ignore } from 'ignore'
+import { lenientTextOf } from '../../../base/text.ts'
+import { IgnoreRules } from '../../../bundler/ignore-rules.ts'
 import type { Disk } from '../disk.ts'
 import { anyOf } from '../patterns.ts'
+import type { Stack } from '../spec/stack.ts'
 
 /** The files that a project has only so that git keeps their folder. */
 const keeper = /^\.(?:(?:git)?keep|gitignore|placeholder|empty)$/i
@@ -31,8 +33,12 @@ export interface Contents {
 }
 
 /** `skipped` are relative paths that are not uploaded with this folder. */
-export function inspectFolder(disk: Disk, path: string, skipped: readonly string[] = []): Contents {
-  const rules = ignoreRulesOf(disk, path)
+export function inspectFolder(
+  { dir, reading: { disk } }: Stack,
+  path: string,
+  skipped: readonly string[] = [],
+): Contents {
+  const rules = new IgnoreRules(path, dir, file => readSmallText(disk, file))
   const [pending, paths]: [string[], string[]] = [[''], []]
   const [kept, databases]: [string[], string[]] = [[], []]
   let isEmpty = true
@@ -44,7 +50,7 @@ export function inspectFolder(disk: Disk, path: string, skipped: readonly string
     if (listed?.some(({ name }) => serverFile.test(name))) databases.push(folder)
     const entries = (listed ?? [])
       .filter(({ name }) => !placeholder.test(name) && !skipped.includes(folder + name))
-      .filter(({ name, isFolder }) => !rules?.ignores(folder + name + (isFolder ? '/' : '')))
+      .filter(({ name, isFolder }) => !rules.ignores(resolve(path, folder, name), isFolder))
     for (const { name, isFolder } of entries) {
       paths.push(folder + name)
       // A database's files belong together, so a deploy must not update them one by one.
@@ -68,15 +74,10 @@ function withParents(folders: readonly string[]): string[] {
   return [...new Set(steps)]
 }
 
-function ignoreRulesOf(disk: Disk, folder: string): Ignore | undefined {
-  const text = readSmallText(disk, resolve(folder, '.fndignore'))
-  return text === undefined ? undefined : ignore().add(text)
-}
-
 /** Undefined if the file is missing, large or unreadable. The upload reports the last of these. */
 export function readSmallText(disk: Disk, path: string): string | undefined {
   try {
-    return new TextDecoder().decode(disk.read(path))
+    return lenientTextOf(disk.read(path))
   } catch {
     return undefined
   }

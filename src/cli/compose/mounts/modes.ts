@@ -24,7 +24,7 @@ export function fileModesOf(stack: Stack, service: string, all: readonly Mounted
   const { disk, notes } = stack.reading
   const project = disk.accessOf(stack.dir)
   if (project === undefined) return {}
-  const found = all.flatMap(one => modesOfMount(disk, project, one))
+  const found = all.flatMap(one => modesOfMount(stack, project, one))
   // Private files come first, in case there are too many entries. The rest is sorted by path, so
   // that the result does not depend on the order of the directory listing.
   found.sort(
@@ -59,10 +59,11 @@ export function isPrivate({ mode }: FileMode): boolean {
   return mode?.endsWith('0') === true
 }
 
-function modesOfMount(disk: Disk, project: Access, mount: MountedPath): [string, FileMode][] {
+function modesOfMount(stack: Stack, project: Access, mount: MountedPath): [string, FileMode][] {
+  const { disk } = stack.reading
   const { source, target, sync, ignore } = mount
   const isFolder = disk.kindOf(source) === 'folder'
-  const paths = isFolder ? inspectFolder(disk, source, ignore).paths : []
+  const paths = isFolder ? inspectFolder(stack, source, ignore).paths : []
   const found: [string, FileMode][] = []
   /** What each folder passes on to its content. */
   const inherited = new Map<string, FileMode>()

@@ -191,7 +191,7 @@ class Planner {
     if (kind !== 'file' && kind !== 'folder')
       return refuse(source, 'which is not a file or folder that can be read; remove the mount')
     if (kind === 'file' || choice !== undefined) return
-    const { obstacle } = inspectFolder(this.#stack.reading.disk, path, ignored)
+    const { obstacle } = inspectFolder(this.#stack, path, ignored)
     if (obstacle === undefined) return
     // If the server has the folder already, the local data is probably that of a trial run.
     const fix = this.#wasUploaded(source)

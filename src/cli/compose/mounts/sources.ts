@@ -67,11 +67,12 @@ export function sourcesOf(stack: Stack, binds: readonly Mount[]): Source[] {
 }
 
 function sourceOf(
-  { dir, reading: { disk } }: Stack,
+  stack: Stack,
   path: string,
   mounts: Source['mounts'],
   chosen: Choice | undefined,
 ): Source {
+  const { dir } = stack
   const written = mounts[0].item.textOf('source') ?? ''
   const isOutside = dir === '/' || !isWithin(path, dir)
   const isAbsolute = /^(?:[/~\\]|\w:)/.test(written)
@@ -80,10 +81,10 @@ function sourceOf(
   const label = isOfHost ? posix.join(written, '.') : labelOf(relativePath(dir, path))
   const choice =
     chosen ?? (['/etc/localtime', '/etc/timezone'].includes(label) ? 'omit' : undefined)
-  const kind = disk.kindOf(path)
+  const kind = stack.reading.disk.kindOf(path)
   const isRead = choice !== 'omit' && (choice !== undefined || !isOfHost)
   const hasFiles =
-    kind === 'folder' ? isRead && !inspectFolder(disk, path).isEmpty : kind !== 'missing'
+    kind === 'folder' ? isRead && !inspectFolder(stack, path).isEmpty : kind !== 'missing'
   const isWritable = mounts.some(one => !one.isReadOnly)
   return { path, label, isOfHost, kind, hasFiles, isWritable, choice, mounts }
 }

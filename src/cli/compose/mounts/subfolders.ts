@@ -62,8 +62,8 @@ function pathsOf(stack: Stack, plan: MountPlan, plans: readonly MountPlan[]): st
  * Files in a folder that is not synced are mostly the data of a local run, and so are the folders
  * beside them. Only a placeholder then shows that a subfolder belongs to the project.
  */
-function ownFoldersOf({ reading: { disk } }: Stack, source: Source): readonly string[] {
+function ownFoldersOf(stack: Stack, source: Source): readonly string[] {
   if (source.kind !== 'folder' || (source.isOfHost && source.choice !== 'sync')) return []
-  const { isEmpty, paths, keptFolders } = inspectFolder(disk, source.path)
+  const { isEmpty, paths, keptFolders } = inspectFolder(stack, source.path)
   return isEmpty ? paths : keptFolders
 }

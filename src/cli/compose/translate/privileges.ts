@@ -9,6 +9,7 @@ import {
   keptCapabilities,
   serviceCapabilities,
 } from '../../../model/services/capabilities.ts'
+import { anyOf } from '../patterns.ts'
 import type { Value } from '../spec/value.ts'
 import type { Fields } from './settings.ts'
 
@@ -52,8 +53,8 @@ function droppedCapabilitiesOf(service: Value): string[] {
 
 const defaultOption =
   /^(?:no-new-privileges(?:[:=](?:true|1))?|apparmor[:=]docker-default|seccomp[:=]builtin)$/i
-const looseningOption =
-  /^(?:\w+[:=]unconfined|(?:label[:=])?disable|no-new-privileges[:=](?:false|0)|writable-cgroups\b.*)$/i
+const looseningOption = anyOf(String.raw`
+  \w+[:=]unconfined (label[:=])?disable no-new-privileges[:=](false|0) writable-cgroups\b.*`)
 
 function checkSecurityOption(item: Value): void {
   const option = item.text()
@@ -72,7 +73,8 @@ function checkBuildNetwork(network: Value | undefined): void {
 
 /** The labels by which Traefik and caddy-docker-proxy check visitors in front of a container. */
 const accessLabel = new RegExp(
-  String.raw`^traefik\.(?:\w+\.middlewares\.[^.]+|frontend)\.(?:(?:basic|digest|forward)auth|auth|(?:ip)?(?:allow|white)list)\b` +
+  String.raw`^traefik\.(?:\w+\.middlewares\.[^.]+|frontend)\.` +
+    String.raw`(?:(?:basic|digest|forward)auth|auth|(?:ip)?(?:allow|white)list)\b` +
     String.raw`|^caddy(?:_\d+)?\.(?:.*[._])?(?:basic_?auth|forward_auth|remote_ip|client_ip)\b`,
   'i',
 )

@@ -4,10 +4,15 @@ import { existsSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { lenientTextOf } from '../../../base/text.ts'
-import { backupsInContext, ignoreRulesOfBuild } from '../../../bundler/build-context.ts'
+import {
+  backupsInContext,
+  ignoredInContext,
+  ignoreRulesOfBuild,
+} from '../../../bundler/build-context.ts'
 import { isBelow, relativePath } from '../../../bundler/platform.ts'
 import type { Variables } from '../../project/variables.ts'
 import type { BuildFlags } from '../flags/code-options.ts'
+import { recipeInputsOf } from './recipe-inputs.ts'
 
 /** Names the variable or file that has a secret. The build tool reads the value from there. */
 export type BuildSecret =
@@ -27,6 +32,8 @@ export interface ImageBuild extends BuildInputs {
   readonly dir: string
   /** The Dockerfile, relative to `dir` or absolute. */
   readonly file: string
+  /** The directory of the project file, if the deploy has one. */
+  readonly projectDir?: string | undefined
 }
 
 export interface LastBuild {
@@ -84,6 +91,21 @@ export function checkBuildSecrets({ secrets }: BuildInputs, env: Variables): voi
       hint: `write ${secretSyntax}`,
     })
   }
+}
+
+/** Docker reads the directory itself, so fnd cannot leave a file out of a build. */
+export function refuseIgnoredFiles({ dir, file, args, projectDir }: ImageBuild): void {
+  const { paths } = recipeInputsOf(lenientTextOf(readFileSync(resolve(dir, file))), args)
+  const [first, ...others] = ignoredInContext(dir, file, { sources: paths, projectDir })
+  if (first === undefined) return
+  const files = others.length === 0 ? first : `${first} and ${others.length} more`
+  throw new CliError(
+    'usage',
+    `the build would copy what .fndignore names into the image: ${files}`,
+    {
+      hint: `name it in ${resolve(dir, '.dockerignore')} too; if the build needs it, put a line with ! and its name into .fndignore`,
+    },
+  )
 }
 
 export function buildWarnings(build: ImageBuild, { config, last }: StoredBuild): string[] {

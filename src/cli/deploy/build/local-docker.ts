@@ -73,10 +73,11 @@ export async function buildForServer(
   build: ImageBuild,
   stored: StoredBuild,
 ): Promise<string> {
-  const { buildWarnings, checkBuildSecrets } = await import('./inputs.ts')
+  const { buildWarnings, checkBuildSecrets, refuseIgnoredFiles } = await import('./inputs.ts')
   const { writeMarkedDockerfile } = await import('./secret-cache.ts')
   const tool = requireTool()
   checkBuildSecrets(build, host.env)
+  refuseIgnoredFiles(build)
   const warnings = buildWarnings(build, stored)
   const cpu = (await platformsOf(client))[0]?.cpu
   const platform = cpu === undefined ? [] : ['--platform', `linux/${architectureOf(cpu)}`]
