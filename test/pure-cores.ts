@@ -37,13 +37,14 @@ export const coreHelpers = [
   'src/base/text.ts',
   'src/model/settings/function-settings.ts',
   'src/model/settings/setting.ts',
-  ...['http', 'instance', 'published', 'queue', 'replicas', 'service', 'volume'].map(
+  ...['http', 'instance', 'processes', 'published', 'queue', 'replicas', 'service', 'volume'].map(
     name => `src/model/settings/sections/${name}.ts`,
   ),
   'src/model/services/process-name.ts',
   'src/model/settings/setting-types.ts',
   'src/model/settings/container-setting-types.ts',
   'src/model/services/ulimits.ts',
+  'src/model/services/capabilities.ts',
   'src/model/services/names.ts',
   'src/model/images/mounted-files.ts',
   'src/model/images/file-modes.ts',

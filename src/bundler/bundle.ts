@@ -15,6 +15,7 @@ import { bundleFilesMax } from '../model/objects.ts'
 import { hasPermissionFlag } from '../model/services/permission-flag.ts'
 import { bundledPreload } from '../runtime/fixes/names.ts'
 import { preloadSource } from '../runtime/fixes/source.ts'
+import type { DroppedRule } from './access-rules/rule.ts'
 import { filesIn, isDataDir } from './files.ts'
 import { findLauncher, launchOf } from './launch.ts'
 import { checkAddons } from './native/v8.ts'
@@ -70,6 +71,8 @@ export interface BundleContent<M = Exclude<BundleManifest, { kind: 'image' | 'fi
   readonly schedules?: readonly DeclaredSchedule[]
   /** Native code for other platforms than the server's, which may explain a failed start. */
   readonly misfits?: readonly Misfit[]
+  /** An access rule of another platform, which fnd would not apply. */
+  readonly droppedRule?: DroppedRule | undefined
   /** Notes for the user. */
   readonly notes?: readonly string[]
 }

@@ -70,7 +70,7 @@ export async function buildBundleContent(
       mode.dir === '.' && { modeReason: 'no start command' }
     const notes = [describeMode(mode), ...(site.notes ?? [])]
     const content = withOverrides({ ...site, ...guessed, notes }, options)
-    return withDockerIgnore(join(path, mode.dir), content)
+    return withFindings(join(path, mode.dir), content)
   }
   const unreadPm2 = unreadPm2Text(path, mode, facts)
   let content: BundleContent
@@ -99,7 +99,14 @@ export async function buildBundleContent(
   const detected = isDetected && { modeReason: mode.reason }
   const { withNativeCheck } = await import('./native/misfits.ts')
   const chosen = withOverrides({ ...content, ...detected, notes }, options)
-  return withNativeCheck(await withDockerIgnore(path, chosen), options)
+  return withNativeCheck(await withFindings(path, chosen), options)
+}
+
+/** Adds what the files of other platforms say about the content. */
+async function withFindings(path: string, given: BundleContent): Promise<BundleContent> {
+  const { findDroppedRule } = await import('./access-rules/find.ts')
+  const content = await withDockerIgnore(path, given)
+  return { ...content, droppedRule: findDroppedRule(path, content) }
 }
 
 async function withDockerIgnore(path: string, content: BundleContent): Promise<BundleContent> {

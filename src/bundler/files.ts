@@ -1,6 +1,7 @@
 /** Lists the deployable files of a directory, without dot files, lock files and server data. */
-import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { lenientTextOf } from '../base/text.ts'
 import { isWithin } from './platform.ts'
 
 /** A server's data, which holds the admin token, is never part of what is deployed. */
@@ -43,4 +44,9 @@ export function filesIn(dir: string, max = Number.POSITIVE_INFINITY): readonly s
   }
   visit(dir)
   return files
+}
+
+/** The text of another tool's file. Empty if there is no such file. */
+export function textAt(path: string): string {
+  return existsSync(path) && statSync(path).isFile() ? lenientTextOf(readFileSync(path)) : ''
 }

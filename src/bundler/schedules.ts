@@ -114,7 +114,7 @@ function ofVercel({ dir, entry }: Deployment): DeclaredSchedule[] {
 }
 
 /** The path that Vercel, Next.js, SvelteKit or Astro give a file. */
-function routeOf(file: string): string {
+export function routeOf(file: string): string {
   return `/${file}`
     .replace(/\.\w+$/, '')
     .replace(/^(?:\/src)?\/(?:app|pages|routes)(?=\/)/, '')

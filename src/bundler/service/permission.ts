@@ -1,95 +1,22 @@
-/** Finds out whether a service's commands lead to `node --permission`. No shell is started. */
-import { readFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
-import { CliError } from '../../base/cli-error.ts'
-import { lenientTextOf } from '../../base/text.ts'
-import { hasPermissionFlag, passesPermissionFlag } from '../../model/services/permission-flag.ts'
-import { relativePath } from '../platform.ts'
-import { startOf } from '../script.ts'
-import { manifestOf } from '../trace/package-json.ts'
-import { statOf } from '../trace/references.ts'
+/** Finds out whether a service's commands lead to `node --permission`. */
+import { resolve } from 'node:path'
+import { passesPermissionFlag } from '../../model/services/permission-flag.ts'
+import { textAt } from '../files.ts'
+import { commandsReachedFrom } from './commands.ts'
 
-/** A text that a shell runs, and how a message names it. */
-interface Commands {
-  readonly place: string
-  readonly text: string
-}
-
-const runsScripts = /\b(?:p?npm|yarn|bun|run-[sp]|turbo|lerna|nx)\b|--run\b/
-const leavesProject =
-  /\b(?:cd|workspaces?|turbo|lerna|nx)\b|\s(?:-[wCFr]|--(?:prefix|filter|cwd|dir|recursive))\b/
-
-/**
- * Names the first place that has the flag. `packages` are the directories of the other packages
- * that are deployed with the project, as in a workspace.
- */
+/** Names the first place that has the flag. The arguments are those of `commandsReachedFrom`. */
 export function findPermissionFlag(
   dir: string,
   processes: Readonly<Record<string, string>>,
   packages: readonly string[] = [],
 ): string | undefined {
-  const pending = new Map<string, string>()
-  for (const [type, text] of Object.entries(processes)) pending.set(`its ${type} command`, text)
-  // The loop also reaches what it adds, and a place that is added twice keeps its turn.
-  for (const [place, text] of pending) {
+  for (const { place, text } of commandsReachedFrom(dir, processes, packages)) {
     if (passesPermissionFlag(text)) return place
-    const words = [...new Set(text.match(/[\w./@:-]+/g))]
-    const dirs = leavesProject.test(text) ? [dir, ...packages] : [dir]
-    const called = [
-      ...(runsScripts.test(text)
-        ? dirs.flatMap(one =>
-            packageScriptsOf(one, relativePath(dir, join(one, 'package.json')), words),
-          )
-        : []),
-      ...(runsScripts.test(text) ? npmOptionsOf(dir) : []),
-      ...dirs.flatMap(one => words.flatMap(word => shellScriptAt(one, word))),
-    ]
-    for (const one of called) pending.set(one.place, one.text)
-    const config = words.find(word => word.endsWith('.json') && asksInConfig(dir, text, word))
-    if (config !== undefined) return config
-    if (asksInConfig(dir, text, 'node.config.json')) return 'node.config.json'
+    const found = /--(?:experimental-)?(?:default-config-file|config-file[= ]["']?([^\s"']+))/.exec(
+      text,
+    )
+    const config = found?.[1] ?? 'node.config.json'
+    if (found && /"permission"\s*:\s*(?:true|\{)/.test(textAt(resolve(dir, config)))) return config
   }
   return undefined
-}
-
-function packageScriptsOf(dir: string, place: string, words: readonly string[]): Commands[] {
-  const names = words.map(word => word.replace(/^(?:p?npm|yarn):/, ''))
-  const isNamed = (name: string) =>
-    names.includes(name) || names.includes(name.replace(/^(?:pre|post)/, ''))
-  return Object.entries(scriptsOf(dir))
-    .filter(([name]) => isNamed(name))
-    .map(([name, text]) => ({ place: `the script ${name} of ${place}`, text: String(text) }))
-}
-
-function scriptsOf(dir: string): object {
-  try {
-    return Object(manifestOf(dir).scripts)
-  } catch (error) {
-    // An invalid package.json, such as a template, has no script that could run.
-    if (error instanceof CliError) return {}
-    throw error
-  }
-}
-
-function npmOptionsOf(dir: string): Commands[] {
-  const lines = textAt(join(dir, '.npmrc')).match(/^\s*node-options\s*=.*/gm) ?? []
-  return lines.filter(hasPermissionFlag).map(text => ({ place: '.npmrc', text }))
-}
-
-/** A script in another language has a command only in its first line. */
-function shellScriptAt(dir: string, name: string): Commands[] {
-  const path = resolve(dir, name)
-  if (name.startsWith('/') || !statOf(path)?.isFile()) return []
-  const [firstLine = ''] = /^#!.*/.exec(startOf(path)) ?? []
-  const isShell = name.endsWith('.sh') || /\b(?:ba|da|z)?sh\b/.test(firstLine)
-  return [{ place: name, text: isShell ? textAt(path) : firstLine }]
-}
-
-function asksInConfig(dir: string, commands: string, name: string): boolean {
-  if (!/--(?:experimental-)?(?:default-)?config-file\b/.test(commands)) return false
-  return /"permission"\s*:\s*(?:true|\{)/.test(textAt(resolve(dir, name)))
-}
-
-function textAt(path: string): string {
-  return statOf(path)?.isFile() ? lenientTextOf(readFileSync(path)) : ''
 }

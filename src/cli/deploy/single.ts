@@ -28,6 +28,7 @@ import { hostFieldsFrom } from './flags/hosts.ts'
 import { namesOf } from './flags/names.ts'
 import { hasCommandVersion } from './old-servers/features.ts'
 import { deploy } from './pipeline.ts'
+import { refuseDroppedRule } from './plan/access-rules.ts'
 import { checkConflicts, digestKey, sourceKey, sourceOf } from './plan/conflicts.ts'
 import { currentPinOf } from './plan/current-pin.ts'
 import { hintAtRedis } from './plan/redis-hint.ts'
@@ -104,6 +105,7 @@ async function fromFiles(
     isForNode,
     projectDir: appDirAbove(path),
   })
+  refuseDroppedRule(content, fnFieldsFrom(options).annotations, existing.fn?.annotations)
   for (const note of content.notes ?? []) terminal.note(note)
   const isSite = content.manifest.kind === 'static'
   if (isSite && /^(dist|build|out|public|_site)\/\1$/.test(`${app}/${name}`)) {

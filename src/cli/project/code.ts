@@ -25,6 +25,7 @@ import { findLocalImage, reuseBuild } from '../deploy/build/local-docker.ts'
 import { buildProject, packageOf } from '../deploy/build/scripts.ts'
 import { withStoredBases } from '../deploy/build/source-hash.ts'
 import { buildFlagIn } from '../deploy/flags/code-options.ts'
+import { refuseDroppedRule } from '../deploy/plan/access-rules.ts'
 import { digestKey } from '../deploy/plan/conflicts.ts'
 import { currentPinOf } from '../deploy/plan/current-pin.ts'
 import type { BuiltFn, DeployOptions } from '../deploy/types.ts'
@@ -46,6 +47,7 @@ export interface ProjectOptions extends DeployOptions {
   readonly onBuild?: (() => void) | undefined
 }
 
+const privateKey = 'fnd.io/private'
 const formatKey = 'fnd.io/format'
 /** Stands for a bundle that a dry run cannot build. */
 const pendingImage = `bundle:sha256-${'0'.repeat(64)}`
@@ -322,6 +324,9 @@ async function bundleOf(job: CodeJob, path: string): Promise<BundleContent> {
   const stored = options.prune ? undefined : existing.fn?.annotations
   const isForNode = isSetToNode({ [runtimeSetting]: functionRuntimeOf(job) }, stored)
   const content = await buildBundleContent(path, { ...codeOptionsOf(job, path), isForNode })
+  // `--prune` removes a JWT key that the file does not state, but keeps `private`.
+  const kept = stored ?? { [privateKey]: existing.fn?.annotations?.[privateKey] }
+  refuseDroppedRule(content, annotations, kept)
   // Exclude project files and the directories of other functions.
   const own = realpathSync(path)
   const others = (fn.fields.code === undefined ? funcFilesIn(own) : [])
