@@ -5,7 +5,7 @@ export const coreFiles = [
   /^src\/model\/queue\/retry-policy\.ts$/,
   /^src\/raft\/core\//,
   /^src\/store\/state\/(apply|columns|commands|kinds?|(kinds|deploys)\/[\w-]+|patch)\.ts$/,
-  /^src\/store\/queue\/(apply|transaction)\.ts$/,
+  /^src\/store\/queue\/(apply|shares|transaction)\.ts$/,
   /^src\/exec\/(calls\/call|policy|pool\/[\w-]+|start\/(crashes|restarts))\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,
   /^src\/lb\/(placement|process-assignment|cluster-load|load-reporter|autoscale\/hint)\.ts$/,

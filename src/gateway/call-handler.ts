@@ -117,6 +117,8 @@ export interface CallPlan<Route> {
   readonly head: IncomingHead
   /** Undefined for a call by id. */
   readonly trigger: TriggerRequest | undefined
+  /** Set if the admin API makes the call, whose request then has no token. */
+  readonly caller?: string
 }
 
 /** A response if fnd answers in place of the function. */

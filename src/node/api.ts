@@ -142,7 +142,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
   const { routes, versions } = store
   const { history, tracing } = deps.monitoring
   const counterOf = (method: string, path: string) => metrics.route(method, path)
-  const queued = queueApi({ config, guard, cluster, queue, queries, catchUp, callers, rateLimits })
+  const queued = queueApi({ ...deps, guard, authorizer, specs: exec.specs })
   const gateway: DispatchDeps['gateway'] = {
     routes,
     tokens: guard,

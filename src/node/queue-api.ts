@@ -1,6 +1,8 @@
 /** Wires the HTTP routes of the durable queue. */
 import type { Guard } from '../api/access/guard.ts'
+import type { Authorizer } from '../api/auth.ts'
 import { backlogsApi } from '../api/queue/backlogs.ts'
+import { queuedCallerOf } from '../api/queue/caller.ts'
 import { inputApi } from '../api/queue/input.ts'
 import { resumeApi } from '../api/queue/resume.ts'
 import { batchApi, callApi, callsAdminApi } from '../api/queue/routes.ts'
@@ -13,11 +15,14 @@ import { Acceptor } from '../gateway/queued/accept.ts'
 import type { RateLimits } from '../gateway/rate-limits.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { ClusterQueries } from './cluster/queries.ts'
+import type { ExecNode } from './exec.ts'
 import type { QueueNode } from './queue.ts'
 
 export interface QueueApiDeps {
   readonly config: Config
   readonly guard: Guard
+  readonly authorizer: Authorizer
+  readonly specs: ExecNode['specs']
   readonly cluster: ClusterNode
   readonly queue: QueueNode
   readonly queries: ClusterQueries
@@ -34,6 +39,9 @@ export function queueApi(deps: QueueApiDeps) {
     intake,
     contents,
     callers,
+    tokens: guard,
+    callerOf: (request, route) => queuedCallerOf(deps.authorizer, request, route),
+    isStatic: route => deps.specs.isStaticOnceFetched(route),
     sign: (text, createdMs) => cluster.secrets.fingerprint(text, createdMs),
     publicUrl: config.publicUrl,
     callbackHosts: config.queue.callbackHosts,

@@ -28,6 +28,7 @@ import { Leadership } from '../queue/leadership.ts'
 import { ObservedIntake } from '../queue/observed-intake.ts'
 import { Pressure } from '../queue/pacing/pressure.ts'
 import type { ConsumerPort, LeaderPort } from '../queue/ports.ts'
+import { Refusals } from '../queue/refusals.ts'
 import { queueHandlers, remoteConsumer, remoteLeader } from '../queue/remote.ts'
 import type { RunCommand } from '../queue/schedules/command-run.ts'
 import { scheduleWarnings } from '../queue/schedules/failures.ts'
@@ -94,6 +95,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
   const { nodes, nodeName } = trackNodeNames(store)
   const newId = () => ids.next()
   const linearize = () => readBarrier.linearize()
+  const clusterVersion = () => store.state.clusterVersion()
   const pressure = () => callers.value
   const routeOf = (id: string) => store.versions.chooseById(id)
   const functions = new QueueFunctions(store)
@@ -156,7 +158,9 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       contents,
       newId,
       gate: cluster.gate,
-      hasIdempotencyKey: key => queue.hasIdempotencyKey(key),
+      stored: queue,
+      clusterVersion,
+      refusals: watchRefusals(deps, functions),
       preview: call => queue.preview(call, config.queue),
       metrics: queueMetrics,
     },
@@ -170,7 +174,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     consumer: consumerOn,
     policyOf,
     gate: cluster.gate,
-    clusterVersion: () => cluster.store.state.clusterVersion(),
+    clusterVersion,
     reachable: () => [
       nodeId,
       ...peers.states().flatMap(({ id, isConnected }) => (isConnected ? [id] : [])),
@@ -219,6 +223,15 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     ],
     [Symbol.asyncDispose]: () => opened.disposeAsync(),
   }
+}
+
+function watchRefusals({ cluster }: QueueNodeDeps, functions: QueueFunctions): Refusals {
+  const refusals = new Refusals({
+    clock: systemClock,
+    nameOf: fnId => functions.nameOf(fnId),
+  })
+  cluster.problems.add(() => refusals.warnings())
+  return refusals
 }
 
 function serviceOriginOf({ cluster, exec, config }: QueueNodeDeps, fnId: string) {

@@ -6,7 +6,7 @@ import { type CallFilter, indexFor, needsNodes, rowTestOf } from './call-filter.
 import type { ChangeOptions, ChangeType, QueuedCalls } from './calls.ts'
 import { isDelivery } from './envelope.ts'
 import type { QueueFunctions } from './functions.ts'
-import { queueRefusal } from './intake.ts'
+import { isQueueLimit, queueRefusal } from './refusals.ts'
 
 export interface BulkChangesDeps {
   readonly queue: QueueReads
@@ -64,8 +64,8 @@ export class BulkChanges {
         const results = await calls.commit(type, lane, page, { ...options, toFnId: target })
         count += results.filter(outcome => outcome === 'ok').length
         early += results.filter((outcome, at) => outcome === 'ok' && isEarly[at]).length
-        if (results.includes('queue-full'))
-          throw queueRefusal('queue-full', `after ${count} calls, `)
+        const limit = results.find(isQueueLimit)
+        if (limit !== undefined) throw queueRefusal(limit, `after ${count} calls, `)
       }
     }
     return { count, skipped, early }

@@ -1,7 +1,7 @@
 /** Selects queued calls by function, state and key. */
 import type { ShownState } from '../model/queue/call-states.ts'
 import type { CallRow } from '../store/queue/rows.ts'
-import { digest } from './intake.ts'
+import { digest } from './envelope.ts'
 
 export interface CallFilter {
   /** Undefined: all functions. */

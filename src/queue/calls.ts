@@ -28,8 +28,8 @@ import {
   isDelivery,
   shownKeyOf,
 } from './envelope.ts'
-import { queueRefusal } from './intake.ts'
 import type { ConsumerPort, LeaderPort } from './ports.ts'
+import { queueRefusal } from './refusals.ts'
 import { unstamped } from './remote.ts'
 
 export interface QueuedCallsDeps {

@@ -67,6 +67,8 @@ interface Lane {
   readonly aborted: Set<Lease>
   /** Leases whose attempts have ended, and whose results are on their way into the log. */
   readonly recording: Set<Lease>
+  /** The leases of each order key. A visitor's call and another with its key may both be due. */
+  readonly keys: Map<string, number>
   /** The queue position of the last call that was considered. */
   cursor: string
   /** Nodes that had no room for its calls. */
@@ -86,6 +88,13 @@ const never = Number.POSITIVE_INFINITY
  */
 function leasesMaxOf({ runningMax, isOffered }: LaneLimits, { recording }: Lane): number {
   return runningMax + (isOffered ? 0 : Math.min(recording.size, runningMax - 1))
+}
+
+function countKey({ keys }: Lane, orderKey: string, change: 1 | -1): void {
+  if (orderKey === '') return
+  const count = (keys.get(orderKey) ?? 0) + change
+  if (count > 0) keys.set(orderKey, count)
+  else keys.delete(orderKey)
 }
 
 export class Dispatch {
@@ -177,7 +186,14 @@ export class Dispatch {
       const end = Math.min(until, granted.length + allowed)
       const count = Math.min(wanted - lane.leases, end - granted.length)
       const max = count + (isRewound ? lane.leases : 0)
-      const due = queue.due(fnId, isDeleted ? never : nowMs, max, lane.cursor)
+      const preferred = queue
+        .dueBeforeVisitors(fnId, nowMs, count + lane.leases)
+        .filter(({ id }) => this.#grantable(id, lane) !== undefined)
+        .map(call => ({ ...call, position: lane.cursor }))
+      const due =
+        preferred.length > 0
+          ? preferred
+          : queue.due(fnId, isDeleted ? never : nowMs, max, lane.cursor)
       for (const { id, position } of due) {
         if (lane.leases >= wanted || granted.length >= end) break
         const row = this.#grantable(id, lane)
@@ -213,10 +229,9 @@ export class Dispatch {
       this.#readyTimes.hold(fnId, 'running')
   }
 
-  #grantable(id: string, { aborted }: Lane): CallRow | undefined {
+  #grantable(id: string, { keys }: Lane): CallRow | undefined {
     const row = this.#leases.has(id) ? undefined : this.#queue.call(id)
-    if (!row?.orderKey || aborted.size === 0) return row
-    return aborted.values().some(({ orderKey }) => orderKey === row.orderKey) ? undefined : row
+    return row?.orderKey && keys.has(row.orderKey) ? undefined : row
   }
 
   /** How many starts the rate limit allows now. If none, the lane sleeps until the next. */
@@ -272,6 +287,7 @@ export class Dispatch {
     this.#leases.delete(lease.id)
     const lane = this.#laneOf(lease.fnId)
     lane.leases -= 1
+    countKey(lane, lease.orderKey, -1)
     const wasRecording = lane.recording.delete(lease)
     if (!wasRecording) this.#placement.released(lease)
     if (lane.avoid.length > 0) lane.avoid = lane.avoid.filter(node => node !== lease.node)
@@ -312,7 +328,9 @@ export class Dispatch {
       isAborted: false,
     }
     this.#leases.set(id, lease)
-    this.#laneOf(fnId).leases += 1
+    const lane = this.#laneOf(fnId)
+    lane.leases += 1
+    countKey(lane, orderKey, 1)
     this.#placement.leased(lease)
     return lease
   }
@@ -329,6 +347,7 @@ export class Dispatch {
         leases: 0,
         aborted: new Set(),
         recording: new Set(),
+        keys: new Map(),
         cursor: '',
         avoid: [],
         isBlocked: false,

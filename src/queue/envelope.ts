@@ -129,3 +129,7 @@ export function payloadOf(value: unknown): { readonly type: string; readonly bod
   }
   return { type: 'application/json', body: Buffer.from(JSON.stringify(value)) }
 }
+
+export function digest(value: string | Uint8Array): string {
+  return Bun.CryptoHasher.hash('sha256', value, 'base64url').slice(0, 24)
+}

@@ -5,21 +5,24 @@ import { systemClock } from '../base/time/clock.ts'
 import type { QueueMetrics } from '../metrics/queue-metrics.ts'
 import type { Fn } from '../model/objects.ts'
 import { policyOf } from '../model/queue/retry-policy.ts'
-import type {
-  Content,
-  EnqueuedCall,
-  EnqueueResult,
-  FileRef,
-  NewCall,
-  QueueLimit,
+import {
+  type Content,
+  type EnqueuedCall,
+  type EnqueueResult,
+  type FileRef,
+  type NewCall,
+  sharesSince,
 } from '../store/queue/commands.ts'
 import { queueVersion } from '../store/queue/entry.ts'
+import { shareOf } from '../store/queue/shares.ts'
 import type { Feature } from '../store/state/features.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import { type Contents, noBytes } from './contents.ts'
-import { encodeHead, type Instructions } from './envelope.ts'
+import { digest, encodeHead, type Instructions } from './envelope.ts'
+import { idempotencyOf, type Sender, type StoredKeys } from './idempotency.ts'
 import type { LeaderPort, Receipt } from './ports.ts'
+import { queueRefusal, type Refusals } from './refusals.ts'
 import { unstamped } from './remote.ts'
 
 export interface CallOptions {
@@ -32,6 +35,8 @@ export interface CallOptions {
 }
 
 export interface Submission {
+  /** Absent for the calls of schedules and of the admin API. */
+  readonly sender?: Sender
   readonly fn: Fn
   readonly routeId?: string | undefined
   /** Header lines for the function, each ended by `\r\n`. */
@@ -53,7 +58,9 @@ export interface IntakeDeps {
   readonly contents: Contents
   readonly newId: () => string
   readonly preview: (call: NewCall) => EnqueueResult
-  readonly hasIdempotencyKey: (digest: string) => boolean
+  readonly stored: StoredKeys
+  readonly clusterVersion: () => number
+  readonly refusals: Pick<Refusals, 'record'>
   readonly metrics: QueueMetrics
 }
 
@@ -105,9 +112,10 @@ export class Intake {
 
   /** Like `submit`, in a log entry of its own that has the record. */
   async submitAudited(submission: Submission, audit: Audit | undefined): Promise<Accepted> {
-    const receipt = await this.#commit([await this.#buildCall(submission)], audit)
+    const call = await this.#buildCall(submission)
+    const receipt = await this.#commit([call], audit)
     const result = receipt.result as EnqueueResult
-    if (!result.ok) throw this.#refusal(result.reason, '')
+    if (!result.ok) throw this.#refusal(result, [call])
     return { id: (result.calls[0] as EnqueuedCall).id, receipt }
   }
 
@@ -119,16 +127,22 @@ export class Intake {
     try {
       const receipt = await this.#commit(calls)
       const result = receipt.result as EnqueueResult
-      if (!result.ok) throw this.#refusal(result.reason, `call ${result.call + 1}: `)
+      if (!result.ok) throw this.#refusal(result, calls, `call ${result.call + 1}: `)
       return result.calls.map(({ id }) => ({ id, receipt }))
     } finally {
       this.#pendingBytes -= bytes
     }
   }
 
-  #refusal(reason: QueueLimit | 'key-reused', prefix: string): FndError {
+  #refusal(
+    { call: at, reason }: Extract<EnqueueResult, { ok: false }>,
+    calls: readonly NewCall[],
+    prefix = '',
+  ): FndError {
     this.#deps.metrics.recordRefusal(reason)
-    return queueRefusal(reason, prefix)
+    const call = calls[at] as NewCall
+    if (reason !== 'key-reused') this.#deps.refusals.record(call, reason)
+    return queueRefusal(reason, prefix, call.share)
   }
 
   #reserve(calls: readonly NewCall[]): number {
@@ -140,51 +154,44 @@ export class Intake {
   }
 
   async #buildCall(submission: Submission): Promise<NewCall> {
-    const { fn, routeId, lines, body, options, instructions } = submission
-    const { contents, newId, preview, gate } = this.#deps
+    const { fn, routeId, lines, body, options, instructions, sender } = submission
+    const { contents, newId, preview, gate, stored, clusterVersion } = this.#deps
     if (!gate.isOpen) await gate.require([queuedCalls])
     const { dueMs = 0, orderKey, idempotencyKey: key, callback } = options
     contents.checkFits(0)
     const head = encodeHead(lines, { callback, routeId, key: orderKey, ...instructions })
+    const source = sender?.source ?? 'trusted'
+    const share = clusterVersion() >= sharesSince ? shareOf(source, fn.appId) : undefined
     const callOf = (request: Content): NewCall => ({
       id: newId(),
       fnId: fn.id,
       dueMs,
       orderKey: orderKey === undefined ? (options.orderDigest ?? '') : digest(orderKey),
       idempotency:
-        key === undefined ? undefined : idempotencyOf(this.#keyDigest(fn, key), lines, request),
+        key === undefined
+          ? undefined
+          : idempotencyOf(stored, { fnId: fn.id, key, lines, request, sender, share }),
       request,
       waitingMax: policyOf(fn.annotations).waitingMax,
+      share,
     })
     // A file that the leader refuses would stay on all disks until it is collected.
     const check = (file: FileRef) => {
-      const result = preview(callOf({ head, body: noBytes, file }))
-      if (!result.ok) throw this.#refusal(result.reason, '')
+      const call = callOf({ head, body: noBytes, file })
+      const result = preview(call)
+      if (!result.ok) throw this.#refusal(result, [call])
     }
     return callOf(await contents.store(head, body, check))
   }
 
-  /**
-   * The header's standard quotes the key, and most clients do not. Older releases take the quotes
-   * for part of it, so they stay while such a node runs, and for a key that one has stored.
-   */
-  #keyDigest(fn: Fn, key: string): string {
-    const { gate, hasIdempotencyKey } = this.#deps
-    const literal = digest(`${fn.id} ${key}`)
-    if (key[0] !== '"' || !gate.isOpen || hasIdempotencyKey(literal)) return literal
-    // In a batch, the number of the line follows the header's key.
-    const quoted = /^"((?:[^"\\]|\\["\\])+)"(?=$| line \d+$)/
-    const bare = key.replace(quoted, (_, text: string) => text.replace(/\\(.)/g, '$1'))
-    return digest(`${fn.id} ${bare}`)
-  }
-
   async #commitSingles(batch: readonly Pending[]): Promise<void> {
     try {
-      const receipt = await this.#commit(batch.map(({ call }) => call))
+      const calls = batch.map(({ call }) => call)
+      const receipt = await this.#commit(calls)
       const result = receipt.result as EnqueueResult
       if (result.ok)
         for (const [at, { id }] of result.calls.entries()) batch[at]?.resolve({ id, receipt })
-      else if (batch.length === 1) throw this.#refusal(result.reason, '')
+      else if (batch.length === 1) throw this.#refusal(result, calls)
       // An entry is committed whole or not at all, and one caller's refusal is not another's.
       else await Promise.all(batch.map(one => this.#commitSingles([one])))
     } catch (error) {
@@ -217,29 +224,4 @@ export class Intake {
       }
     }
   }
-}
-
-/** Requests are equal if method, path and body are. The host varies with the receiving node. */
-function idempotencyOf(key: string, lines: string, { body, file }: Content) {
-  const target = /fn-http-method: (.*)\r\nfn-http-request-url: \w+:\/\/[^/]*(.*)/.exec(lines)
-  const request = digest(`${target?.[1]} ${target?.[2]} ${file?.hash ?? digest(body)}`)
-  return { key, request }
-}
-
-export function digest(value: string | Uint8Array): string {
-  return Bun.CryptoHasher.hash('sha256', value, 'base64url').slice(0, 24)
-}
-
-const limitTexts: Readonly<Record<QueueLimit, string>> = {
-  'function-full': 'too many calls of this function are waiting (fnd.io/max-waiting)',
-  'queue-full': 'too many calls are waiting (FND_QUEUE_MAX_CALLS)',
-  'bytes-full': 'waiting and failed calls take too many bytes (FND_QUEUE_MAX_BYTES)',
-  'idempotency-full': 'too many idempotency keys are in use (FND_QUEUE_MAX_KEYS)',
-}
-
-export function queueRefusal(reason: QueueLimit | 'key-reused', prefix = ''): FndError {
-  if (reason !== 'key-reused')
-    return new FndError('queue-full', { detail: prefix + limitTexts[reason] })
-  const detail = `${prefix}method, path or body differ`
-  return new FndError('idempotency-key-reused', { field: 'Idempotency-Key', detail })
 }

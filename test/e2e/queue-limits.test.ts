@@ -1,11 +1,11 @@
 /** The queue at the node's configured limits and at its memory limit. */
 
 import { expect, test } from 'bun:test'
-import { readdirSync } from 'node:fs'
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { until } from '../until.ts'
 import { Fnd } from './fnd.ts'
-import { detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
+import { cli, detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
 
 const later = { 'fnd-delay': '1h' }
 const hello = { source: 'export default () => "hi"' }
@@ -13,7 +13,7 @@ const hello = { source: 'export default () => "hi"' }
 test.each([
   ['FND_QUEUE_MAX_CALLS', '1'],
   ['FND_QUEUE_MAX_KEYS', '1'],
-  ['FND_QUEUE_MAX_BYTES', '8000'],
+  ['FND_QUEUE_MAX_BYTES', '64000'],
 ])('reaching %s gives an error that names it', async (name, value) => {
   await using fnd = await Fnd.start({ [name]: value })
   const { url } = await fnd.deploy('f', hello)
@@ -54,7 +54,7 @@ test('functions that do not fit in memory together take turns', async () => {
 })
 
 test('a refused call leaves no file and evicts no result', async () => {
-  await using fnd = await Fnd.start({ FND_QUEUE_MAX_BYTES: '10000' })
+  await using fnd = await Fnd.start({ FND_QUEUE_MAX_BYTES: '19000' })
   const { url } = await fnd.deploy('f', hello)
   const call = await enqueue(url)
   await waitForResult(fnd, call)
@@ -62,4 +62,40 @@ test('a refused call leaves no file and evicts no result', async () => {
     expect((await detach(url, 'x'.repeat(bytes))).status).toBe(429)
   expect(readdirSync(join(fnd.dataDir, 'bodies'), { recursive: true })).toEqual(['drafts'])
   expect((await stateOf(fnd, call)).state).toBe('done')
+})
+
+test('visitors who fill their share keep out no route, token or schedule, and status warns', async () => {
+  await using fnd = await Fnd.start({ FND_QUEUE_MAX_CALLS: '32' })
+  const settings = { async: true, paused: true, 'max-waiting': 4 }
+  const { url, invokeUrl } = await fnd.deploy('f', hello, { settings })
+  const post = async (headers = {}) => (await fetch(url, { method: 'POST', headers })).status
+  const authorization = `Bearer ${fnd.token}`
+  for (let count = 0; count < 4; count++) expect(await post(later)).toBe(202)
+  const choices = [
+    later,
+    { 'fnd-not-before': new Date(Date.now() + 1e9).toJSON() },
+    { 'fnd-key': 'k' },
+  ]
+  for (const headers of choices) expect(await post(headers)).toBe(429)
+  const batch = await detach(`${invokeUrl}/batch`, '{"body":""}', { authorization, ...later })
+  expect([batch.status, await post(), await post({ authorization, ...later })]).toEqual([
+    202, 202, 202,
+  ])
+  expect((await cli(fnd, 'call', '--async', 'e2e/f')).exitCode).toBe(0)
+  const { out } = await cli(fnd, 'status')
+  expect(out).toContain('the queue has refused calls of e2e/f')
+})
+
+test('a static site queues nothing', async () => {
+  await using fnd = await Fnd.start()
+  const site = join(fnd.dataDir, 'site-source')
+  mkdirSync(site)
+  writeFileSync(join(site, 'index.html'), 'hello')
+  expect((await cli(fnd, 'deploy', site, '--app', 'blog', '--name', 'site')).exitCode).toBe(0)
+  const refused = await detach(`${fnd.url}/t/blog/site/`)
+  expect([refused.status, await refused.text()]).toEqual([
+    400,
+    expect.stringContaining('static site'),
+  ])
+  expect((await cli(fnd, 'calls')).out).toContain('no queued calls')
 })

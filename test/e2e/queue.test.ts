@@ -113,6 +113,14 @@ describe('a caller', () => {
     expect(observer.of(id)).toHaveLength(1)
   })
 
+  test("does not get another caller's call with its idempotency key", async () => {
+    const send = (cookie: string) => detach(fn.url, '', { cookie, 'idempotency-key': 'january' })
+    const all = [await send('ada'), await send('bob'), await send('ada')]
+    expect(all.map(one => one.status)).toEqual([202, 409, 202])
+    const [first, other, retry] = all.map(one => one.headers.get('location'))
+    expect([other, retry]).toEqual([null, first ?? ''])
+  })
+
   test('delays calls', async () => {
     expect((await stateOf(fnd, await enqueue(fn.url, '', later))).state).toBe('delayed')
     const time = new Date(Date.now() + 400).toISOString()

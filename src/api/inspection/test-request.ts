@@ -68,6 +68,7 @@ function call(
   const deps: GatewayDeps = {
     ...gateway,
     mayReadLogs: () => true,
+    enqueue: (request, plan) => gateway.enqueue(request, { ...plan, caller: testCaller }),
     tokens: {
       holdsToken: value => value === key || tokens.holdsToken(value),
       hasCallToken: () => true,

@@ -126,7 +126,7 @@ export function batchApi(deps: CallsApiDeps & BatchDeps, catchUp: CatchUp): Rout
       const rewriteLines = rewriterOfBatch(deps, request, route)
       deps.rateLimits.check(route, request, credential)
       const admit = (calls: number) => deps.rateLimits.take(route, request, credential, calls)
-      return deps.acceptor.enqueueBatch(request, route.fn, admit, rewriteLines)
+      return deps.acceptor.enqueueBatch(request, route, admit, rewriteLines)
     },
   }
 }

@@ -60,6 +60,12 @@ export class Specs {
     return this.#manifestOf(route)?.kind === 'static'
   }
 
+  /** Like `isStatic`, on a node that may lack the code. False if that cannot be fetched now. */
+  async isStaticOnceFetched(route: FnRoute): Promise<boolean> {
+    if (this.#manifestOf(route) === undefined) await Promise.allSettled([this.fetch(route)])
+    return this.isStatic(route)
+  }
+
   /** False for a service that has only workers. */
   takesRequests(route: FnRoute): boolean {
     const manifest = this.#manifestOf(route)

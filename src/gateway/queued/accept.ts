@@ -6,16 +6,16 @@ import { bodyChunks, readText } from '../../http/read-body.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import { type RawResponse, toWebResponse } from '../../http/server/response.ts'
 import { baseOf } from '../../http/url.ts'
-import type { Fn } from '../../model/objects.ts'
-import { policyOf } from '../../model/queue/retry-policy.ts'
+import { asyncSetting, policyOf } from '../../model/queue/retry-policy.ts'
 import { type Contents, noBytes } from '../../queue/contents.ts'
-import type { Accepted, Intake } from '../../queue/intake.ts'
+import { credentialsIn, type Sender } from '../../queue/idempotency.ts'
+import type { Accepted, CallOptions, Intake } from '../../queue/intake.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { WireAccepted, WireBatch } from '../../wire/calls.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 import { type CallPlan, incomingBody, linesOf } from '../call-handler.ts'
 import type { Callers } from '../forwarded.ts'
-import { IncomingHead } from '../request-headers.ts'
+import { IncomingHead, invokeLines, type TokenFinder } from '../request-headers.ts'
 import { batchBytesMax, parseBatch } from './batch.ts'
 import { invalidField, type OptionName, optionHeaders, readOptions } from './options.ts'
 
@@ -25,6 +25,10 @@ export interface AcceptorDeps {
   /** A MAC in base64url, under a key that all nodes have. */
   readonly sign: (text: string, createdMs: number) => string
   readonly callers: Pick<Callers, 'of'>
+  readonly tokens: TokenFinder
+  /** The name of the request's token or invoke key, if that may call the route. */
+  readonly callerOf: (request: HttpRequest, route: FnRoute) => string | undefined
+  readonly isStatic: (route: FnRoute) => Promise<boolean>
   readonly publicUrl: string
   readonly callbackHosts: readonly string[]
   /** 0 = no limit. */
@@ -35,6 +39,22 @@ export interface AcceptorDeps {
 const macLength = 22
 const jsonType = 'application/json; charset=utf-8'
 const headerOf = (name: OptionName) => optionHeaders[name]
+
+/** Without a token, an option that makes a call wait or work longer is a visitor's own choice. */
+function senderOf(
+  { route, trigger }: CallPlan<FnRoute>,
+  caller: string | undefined,
+  { dueMs = 0, orderKey, callback }: CallOptions,
+): Sender {
+  if (caller !== undefined) return { source: 'trusted', identity: caller }
+  const { annotations } = route.fn
+  const isAlwaysQueued =
+    trigger !== undefined &&
+    annotations[asyncSetting] === 'true' &&
+    policyOf(annotations).asyncMethods?.includes(trigger.method) !== false
+  const hasOptions = dueMs > 0 || orderKey !== undefined || callback !== undefined
+  return { source: isAlwaysQueued && !hasOptions ? 'route' : 'visitor', identity: '' }
+}
 
 export class Acceptor {
   readonly #deps: AcceptorDeps
@@ -48,6 +68,7 @@ export class Acceptor {
     const { route, head } = plan
     const { intake, contents, callbackHosts } = this.#deps
     if (request.headers.has('sec-websocket-key')) throw invalidField('Upgrade', 'cannot be queued')
+    await this.#refuseStatic(route)
     const source = {
       value: (name: OptionName) => request.headers.get(headerOf(name)),
       field: headerOf,
@@ -62,6 +83,7 @@ export class Acceptor {
       lines: linesOf(plan),
       body,
       options,
+      sender: senderOf(plan, plan.caller ?? this.#deps.callerOf(request, route), options),
     })
     const { asyncStatus } = policyOf(route.fn.annotations)
     // A caller that asks for queuing expects 202, whatever the senders of webhooks need.
@@ -73,20 +95,27 @@ export class Acceptor {
   /** `admit` gets the number of calls, and throws `FndError` to refuse them all. */
   async enqueueBatch(
     request: HttpRequest,
-    fn: Fn,
+    route: FnRoute,
     admit: (calls: number) => void,
     rewriteLines?: (lines: string) => string,
   ): Promise<JsonResponse<WireBatch>> {
-    const { intake, callbackHosts, requestBytesMax } = this.#deps
+    const { intake, callbackHosts, requestBytesMax, callerOf, tokens } = this.#deps
     const { headers } = request
+    await this.#refuseStatic(route)
     const text = await readText(request, Math.min(batchBytesMax, requestBytesMax || batchBytesMax))
-    const context = { fn, headers, callbackHosts, nowMs: Date.now() }
+    const context = { fn: route.fn, headers, callbackHosts, nowMs: Date.now() }
     const submissions = parseBatch(text.replace(/^\ufeff/, ''), context).map(one =>
       rewriteLines === undefined ? one : { ...one, lines: rewriteLines(one.lines) },
     )
     admit(submissions.length)
-    const all = await intake.submitAll(submissions)
-    const base = this.#baseOf(request, new IncomingHead(headers))
+    const head = new IncomingHead(headers, tokens)
+    const caller = callerOf(request, route)
+    const sender: Sender = {
+      source: caller === undefined ? 'visitor' : 'trusted',
+      identity: `${caller ?? ''}\n${credentialsIn(invokeLines(head))}`,
+    }
+    const all = await intake.submitAll(submissions.map(one => ({ ...one, sender })))
+    const base = this.#baseOf(request, head)
     const calls = all.map(({ id }) => ({ call_id: id, location: this.#locationOf(base, id) }))
     const { index, term, ackedBy } = (all[0] as Accepted).receipt
     const body = JSON.stringify({ calls, index, term, acked_by: ackedBy } satisfies WireBatch)
@@ -94,6 +123,14 @@ export class Acceptor {
       status: 202,
       headers: { 'Content-Type': jsonType },
     }) as JsonResponse<WireBatch>
+  }
+
+  async #refuseStatic(route: FnRoute): Promise<void> {
+    if (!(await this.#deps.isStatic(route))) return
+    throw new FndError('invalid-field', {
+      field: 'Fn-Invoke-Type',
+      message: 'A static site queues no calls; use neither Fn-Invoke-Type: detached nor --async',
+    })
   }
 
   respond(request: HttpRequest, accepted: Accepted): JsonResponse<WireAccepted> {

@@ -198,6 +198,11 @@ const volumes = {
 } satisfies Section
 
 const queue = {
+  'queue-full': {
+    meaning:
+      "Within the last five minutes, the queue refused a call. If only a function's limit or an app's [share](../topics/queue.md#shares-of-the-queue) was full, it changes the exit code only with `--strict`.",
+    remedy: 'Cancel or drop calls that are not needed, or raise the limit that the message names.',
+  },
   'queue-growing': {
     meaning: "A function's queue has grown for ten minutes.",
     remedy: 'Raise its `--max-running` or `--max-rate`, or add a node.',

@@ -10,8 +10,8 @@ import type { QueueReads } from '../../store/queue/reads.ts'
 import { isFinished } from '../../store/queue/rows.ts'
 import type { Audit } from '../../store/state/kinds/audit.ts'
 import type { QueuedCalls } from '../calls.ts'
-import { decodeHead } from '../envelope.ts'
-import { type Accepted, digest, type Intake, type Submission } from '../intake.ts'
+import { decodeHead, digest } from '../envelope.ts'
+import type { Accepted, Intake, Submission } from '../intake.ts'
 import {
   isStartOf,
   orderKeyOf,

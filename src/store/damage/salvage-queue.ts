@@ -4,6 +4,7 @@ import { addKeyToChecksum, keyHashIn } from '../disk/checksums.ts'
 import { ByteWriter } from '../queue/bytes.ts'
 import { encodeWithChecksum, withoutChecksum } from '../queue/checksum.ts'
 import * as tables from '../queue/rows.ts'
+import { dueIndexOf, isVisitors, orderIndexOf, Shares } from '../queue/shares.ts'
 import { callBytes } from '../queue/transaction.ts'
 
 const { calls, requests, responses, idempotencyKeys, totals } = tables
@@ -57,23 +58,29 @@ export function rebuildQueue(records: RootDatabase<Uint8Array, string>): void {
     for (const id of rows.keys(table)) if (!rows.get(calls, id)) rows.remove(table, id)
   }
   const bySeq = rows.keys(calls).map(id => ({ id, seq: rows.get(calls, id)?.seq ?? 0 }))
+  const shares = new Shares(rows)
   const orderKeys = new Set<string>()
+  const visitorsOrderKeys = new Set<string>()
   for (const { id } of bySeq.sort((a, b) => a.seq - b.seq)) {
     const stored = rows.get(calls, id) as tables.CallRow
     const row = { ...stored, bytes: callBytes + countContents(rows, id) }
     const order = `${row.fnId} ${row.orderKey}`
     // The call that held it back may be gone.
-    if (row.state === 'held' && !orderKeys.has(order)) row.state = 'waiting'
-    if (!tables.isFinished(row)) orderKeys.add(order)
+    const ownKeys = isVisitors(row.share) ? visitorsOrderKeys : orderKeys
+    if (row.state === 'held' && !orderKeys.has(order) && !ownKeys.has(order)) row.state = 'waiting'
+    if (!tables.isFinished(row)) ownKeys.add(order)
     rows.put(calls, id, row)
     indexCall(rows, id, row)
     countCall(rows, sums, row)
+    shares.count(row, 1)
   }
   for (const key of rows.keys(idempotencyKeys)) {
-    const untilMs = rows.get(idempotencyKeys, key)?.untilMs ?? 0
+    const { untilMs = 0, share } = rows.get(idempotencyKeys, key) ?? {}
+    shares.countKey(share, 1)
     rows.put(tables.expiring, tables.untilKey(untilMs, key), idempotencyKeys.prefix + key)
     sums.idempotencyKeys += 1
   }
+  shares.save(rows)
   rows.put(totals, '', sums)
 }
 
@@ -90,14 +97,17 @@ function countContents(rows: Rows, id: string): number {
 }
 
 function indexCall(rows: Rows, id: string, row: tables.CallRow): void {
-  const { fnId, seq, state, orderKey, untilMs } = row
+  const { fnId, seq, state, orderKey, untilMs, share } = row
   rows.put(tables.listed, tables.listedKey(fnId, seq), id)
-  if (state === 'waiting') rows.put(tables.due, tables.dueKey(fnId, row.dueMs, seq), id)
+  if (state === 'waiting') rows.put(dueIndexOf(row), tables.dueKey(fnId, row.dueMs, seq), id)
   if (state === 'failed') {
     rows.put(tables.failed, tables.failedKey(fnId, row.endedMs, seq), id)
     rows.put(tables.expiring, tables.untilKey(untilMs, id), calls.prefix + id)
-  } else if (tables.isFinished(row)) rows.put(tables.finished, tables.untilKey(untilMs, id), id)
-  else if (orderKey !== '') rows.put(tables.ordered, tables.orderedKey(fnId, orderKey, seq), id)
+  } else if (tables.isFinished(row)) {
+    rows.put(tables.finished, tables.untilKey(untilMs, id), id)
+    if (share) rows.put(tables.finishedByShare, tables.shareKey(share, untilMs, id), id)
+  } else if (orderKey !== '')
+    rows.put(orderIndexOf(row), tables.orderedKey(fnId, orderKey, seq), id)
 }
 
 function countCall(rows: Rows, sums: Totals, row: tables.CallRow): void {

@@ -15,8 +15,17 @@ import type {
   QueueLimit,
   QueueResult,
 } from './commands.ts'
-import { type Attempt, calls, fns, isFinished, type QueueRows } from './rows.ts'
-import { QueueTransaction } from './transaction.ts'
+import {
+  type Attempt,
+  type CallRow,
+  calls,
+  fns,
+  isFinished,
+  type QueueRows,
+  requests,
+} from './rows.ts'
+import { growth, isVisitors, Shares } from './shares.ts'
+import { callBytes, QueueTransaction } from './transaction.ts'
 
 /** TTL of an idempotency key, measured by the time that leaders stamp into commands. */
 const idempotencyMs = 24 * 3_600_000
@@ -25,6 +34,9 @@ const attemptsMax = 25
 const errorLengthMax = 500
 /** Expired rows that one `sweep` removes. */
 const sweptMax = 1000
+/** A call that fails only here was given the retention of a result. It gets that of a failure. */
+const unforwardedKeepMs = 14 * 24 * 3_600_000
+const unforwardedError = "Not forwarded: the app's share of FND_QUEUE_MAX_BYTES is full."
 
 export interface QueueApplyResult {
   readonly result: QueueResult
@@ -104,16 +116,19 @@ class EnqueuePlan {
   readonly #ids = new Set<string>()
   readonly #keys = new Map<string, { readonly id: string; readonly request: string }>()
   readonly #waiting = new Map<string, number>()
+  /** Never saved, because the plan may be refused. */
+  readonly #shares: Shares
   #bytes = 0
 
   constructor(tx: QueueTransaction, limits: Limits) {
+    this.#shares = new Shares(tx.rows)
     this.#tx = tx
     this.#limits = limits
   }
 
   add(call: NewCall): EnqueuedCall | QueueLimit | 'key-reused' {
-    const { id, fnId, idempotency, request } = call
-    const { rows, totals } = this.#tx
+    const { id, fnId, idempotency, request, share } = call
+    const { rows } = this.#tx
     if (idempotency !== undefined) {
       const { key } = idempotency
       const earlier = this.#keys.get(key) ?? this.#tx.idempotencyOf(key)
@@ -124,23 +139,43 @@ class EnqueuePlan {
     // A repeated proposal, whose first outcome was unknown to its sender.
     if (this.#ids.has(id) || rows.get(calls, id) !== undefined) return { id, isNew: false }
     const waiting = (this.#waiting.get(fnId) ?? rows.get(fns, fnId)?.waiting ?? 0) + 1
-    if (waiting > call.waitingMax) return 'function-full'
-    if (totals.waiting + this.#ids.size >= this.#limits.waitingMax) return 'queue-full'
-    this.#bytes += bytesOf(request)
-    if (totals.bytes - totals.doneBytes + this.#bytes > this.#limits.bytesMax) return 'bytes-full'
+    const ignored = isVisitors(share) ? 0 : this.#shares.visitorCallsOf(fnId)
+    if (waiting - ignored > call.waitingMax) return 'function-full'
+    const limit = this.#limitFor(call)
+    if (limit !== undefined) return limit
     if (idempotency !== undefined) {
-      const isFull = totals.idempotencyKeys + this.#keys.size >= this.#limits.idempotencyMax
-      if (isFull) return 'idempotency-full'
       this.#keys.set(idempotency.key, { id, request: idempotency.request })
+      this.#shares.countKey(share, 1)
     }
+    if (share !== undefined) this.#shares.countWaiting(share, fnId, 1, callBytes + bytesOf(request))
+    this.#bytes += bytesOf(request)
     this.#ids.add(id)
     this.#waiting.set(fnId, waiting)
     return { id, isNew: true }
   }
+
+  #limitFor({ request, idempotency, share }: NewCall): QueueLimit | undefined {
+    const { totals, heldBytes } = this.#tx
+    const limits = this.#limits
+    const waiting = totals.waiting + this.#ids.size
+    const keys = totals.idempotencyKeys + this.#keys.size
+    const hasKey = idempotency !== undefined
+    if (waiting >= limits.waitingMax) return 'queue-full'
+    if (heldBytes + this.#bytes + bytesOf(request) > limits.bytesMax) return 'bytes-full'
+    if (hasKey && keys >= limits.idempotencyMax) return 'idempotency-full'
+    if (share === undefined) return undefined
+    const all = { waiting, keys, bytes: heldBytes + this.#bytes + callBytes * this.#ids.size }
+    return this.#shares.limitFor(
+      share,
+      { bytes: callBytes + bytesOf(request), hasKey },
+      all,
+      limits,
+    )
+  }
 }
 
 function enqueueOne(tx: QueueTransaction, call: NewCall): void {
-  const { id, fnId, dueMs, orderKey, idempotency, request } = call
+  const { id, fnId, dueMs, orderKey, idempotency, request, share } = call
   const keptMs = tx.totals.nowMs
   const bytes = tx.storeRequest(id, fnId, request)
   const row = tx.enqueue(id, {
@@ -156,10 +191,15 @@ function enqueueOne(tx: QueueTransaction, call: NewCall): void {
     untilMs: 0,
     bytes,
     attempts: [],
+    share,
   })
   tx.rows.put(calls, id, row)
   if (idempotency === undefined) return
-  tx.storeIdempotencyKey(idempotency.key, id, idempotency.request, idempotencyMs)
+  tx.storeIdempotencyKey(
+    idempotency.key,
+    { id, request: idempotency.request, share },
+    idempotencyMs,
+  )
 }
 
 function bytesOf({ head, body, file }: NewCall['request']): number {
@@ -184,14 +224,34 @@ function endAttempt(tx: QueueTransaction, end: AttemptEnd, limits: Limits): Chan
     tx.rows.put(calls, end.id, tx.offer(end.id, next))
     return 'ok'
   }
-  // Failed calls are never evicted, so their responses are stored only if half the space is free.
-  const isLowOnSpace = tx.totals.bytes - tx.totals.doneBytes > limits.bytesMax / 2
-  const response = end.outcome === 'failed' && isLowOnSpace ? undefined : end.answer
-  tx.finish(end.id, { ...row, attempts }, end.outcome, end.keepMs, response)
-  for (const call of end.followUps) {
-    if (tx.rows.get(calls, call.id) === undefined) enqueueOne(tx, call)
-  }
+  finishCall(tx, { ...row, attempts }, end, limits)
   return 'ok'
+}
+
+function finishCall(tx: QueueTransaction, row: CallRow, end: AttemptEnd, limits: Limits): void {
+  const { id, answer, followUps, keepMs } = end
+  const { share, attempts } = row
+  const fits = (bytes: number, factor: number) =>
+    share === undefined || tx.shares.fits(share, bytes, tx.heldBytes, limits, factor)
+  // Failed calls are never evicted, so their responses are stored only if half the space is free.
+  const fail = (failed: CallRow, forMs: number) => {
+    const hasSpace =
+      answer && tx.heldBytes <= limits.bytesMax / 2 && fits(bytesOf(answer), growth.failedResponse)
+    tx.finish(id, failed, 'failed', forMs, hasSpace ? answer : undefined)
+  }
+  // Small requests with large responses could otherwise fill the queue through their follow-ups.
+  const followUpBytes = followUps.reduce((sum, call) => sum + callBytes + bytesOf(call.request), 0)
+  if (followUpBytes > 0 && !fits(followUpBytes, growth.followUp)) {
+    const last = attempts.at(-1) as Attempt
+    const error = `${unforwardedError} ${last.error}`.trim()
+    const noted = { ...row, attempts: attempts.with(-1, { ...last, error }) }
+    return fail(noted, end.outcome === 'failed' ? keepMs : unforwardedKeepMs)
+  }
+  if (end.outcome === 'failed') fail(row, keepMs)
+  else tx.finish(id, row, 'done', keepMs, answer)
+  for (const call of followUps) {
+    if (tx.rows.get(calls, call.id) === undefined) enqueueOne(tx, { ...call, share })
+  }
 }
 
 function cancel(
@@ -226,6 +286,8 @@ function redrive(tx: QueueTransaction, id: string, limits: Limits, toFnId?: stri
   if (row === undefined) return 'unknown'
   if (!isFinished(row)) return 'waiting'
   if (tx.totals.waiting >= limits.waitingMax) return 'queue-full'
+  const limit = shareLimitOfRedrive(tx, id, row, limits)
+  if (limit !== undefined) return limit
   const { attempt } = row
   const revived = tx.revive(id, row)
   const placed =
@@ -233,6 +295,21 @@ function redrive(tx: QueueTransaction, id: string, limits: Limits, toFnId?: stri
   const next = { ...placed, attempt: attempt + 1, attemptsBefore: attempt }
   tx.rows.put(calls, id, tx.enqueue(id, next))
   return 'ok'
+}
+
+/** Anybody who has a call's URL can redrive it, which must not be a way around its share. */
+function shareLimitOfRedrive(
+  tx: QueueTransaction,
+  id: string,
+  { share, state }: CallRow,
+  limits: Limits,
+): QueueLimit | undefined {
+  if (share === undefined) return undefined
+  const all = { waiting: tx.totals.waiting, bytes: tx.heldBytes, keys: 0 }
+  // The bytes of a failed call count already, and running it again is the way to free them.
+  const request = state === 'failed' ? undefined : tx.rows.get(requests, id)
+  const bytes = request === undefined ? 0 : callBytes + bytesOf(request)
+  return tx.shares.limitFor(share, { bytes, hasKey: false }, all, limits)
 }
 
 function drop(tx: QueueTransaction, id: string): ChangeResult {

@@ -108,6 +108,11 @@ export class ByteReader {
     this.#bytes = bytes
   }
 
+  /** Reads a text that ends a record, and that earlier releases did not write. */
+  optionalText(): string | undefined {
+    return this.#at < this.#bytes.length ? this.text() : undefined
+  }
+
   u8(): number {
     return this.#bytes[this.#take(1)] as number
   }

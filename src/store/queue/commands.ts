@@ -31,7 +31,12 @@ export interface NewCall {
   readonly request: Content
   /** Limit of the function's waiting calls, including this one. */
   readonly waitingMax: number
+  /** The share of the queue that it counts against (shares.ts). A follow-up gets its source's. */
+  readonly share?: string | undefined
 }
+
+/** The command version from which a call may have a `share`. */
+export const sharesSince = 13
 
 /** Digests, so that neither key nor request can be long. */
 export interface Idempotency {
@@ -63,7 +68,7 @@ export interface AttemptEnd {
   readonly exception?: string | undefined
   /** The function's response. */
   readonly answer?: Content | undefined
-  /** Calls to enqueue when this one finishes. They bypass the limits: no caller could retry. */
+  /** Calls to enqueue when this one finishes. They have wider limits: no caller could retry. */
   readonly followUps: readonly NewCall[]
 }
 
@@ -123,10 +128,13 @@ type QueueChange =
   | { readonly type: 'sweep'; readonly atMs: number }
 
 /**
- * The limit that was reached: the function's waiting calls, all waiting calls, total bytes, or
- * idempotency keys.
+ * The limit that was reached: the function's waiting calls, all waiting calls, total bytes,
+ * idempotency keys, or the call's share of one of those.
  */
-export type QueueLimit = 'function-full' | 'queue-full' | 'bytes-full' | 'idempotency-full'
+export type QueueLimit =
+  'function-full' | 'queue-full' | 'bytes-full' | 'idempotency-full' | ShareLimit
+
+export type ShareLimit = 'share-calls-full' | 'share-bytes-full' | 'share-keys-full'
 
 export type EnqueueResult =
   | { readonly ok: true; readonly calls: readonly EnqueuedCall[] }

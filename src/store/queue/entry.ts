@@ -31,6 +31,8 @@ const kinds: Readonly<Record<QueueCommand['type'], number>> = {
 const auditedKind = 135
 /** A cancellation with the attempts that it ends. */
 const cancelRunsKind = 136
+/** New calls, followed by the share of each. */
+const keepSharesKind = 137
 const outcomes = ['done', 'failed', 'retry', 'lost'] as const
 /** The optional fields that the end of an attempt has. */
 const endFlags = { answer: 1, exception: 2 } as const
@@ -48,13 +50,14 @@ export function encodeEntry(command: QueueCommand): Uint8Array {
   if (command.audit !== undefined) {
     writer.u8(auditedKind).text(JSON.stringify({ ...command.audit, atMs: command.atMs }))
   }
-  const hasRuns = command.type === 'cancel' && command.runs !== undefined
-  writer.u8(hasRuns ? cancelRunsKind : kinds[command.type]).u48(command.atMs)
+  const kind = kindOf(command)
+  writer.u8(kind).u48(command.atMs)
   switch (command.type) {
     case 'keep':
       writeLimits(writer, command.limits)
       writer.u32(command.calls.length)
       for (const call of command.calls) writeCall(writer, call)
+      if (kind === keepSharesKind) for (const { share = '' } of command.calls) writer.text(share)
       break
     case 'end':
       writeLimits(writer, command.limits)
@@ -81,6 +84,12 @@ export function encodeEntry(command: QueueCommand): Uint8Array {
   return writer.take()
 }
 
+function kindOf(command: QueueCommand): number {
+  if (command.type === 'cancel' && command.runs !== undefined) return cancelRunsKind
+  if (command.type === 'keep' && command.calls.some(call => call.share)) return keepSharesKind
+  return kinds[command.type]
+}
+
 /** Reads only the beginning of the entry. */
 export function auditOfEntry(bytes: Uint8Array): Audit | undefined {
   return bytes[0] === auditedKind ? readAudit(new ByteReader(bytes)) : undefined
@@ -105,6 +114,12 @@ function readCommand(reader: ByteReader): QueueCommand {
   switch (kind) {
     case kinds.keep:
       return { type: 'keep', atMs, limits: readLimits(reader), calls: listOf(reader, readCall) }
+    case keepSharesKind: {
+      const limits = readLimits(reader)
+      const calls = listOf(reader, readCall)
+      const withShares = calls.map(call => ({ ...call, share: reader.name() || undefined }))
+      return { type: 'keep', atMs, limits, calls: withShares }
+    }
     case kinds.end:
       return { type: 'end', atMs, limits: readLimits(reader), ends: listOf(reader, readEnd) }
     case kinds.cancel:

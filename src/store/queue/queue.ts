@@ -118,8 +118,8 @@ function areIds(ids: readonly string[]): boolean {
   return ids.length <= callsMax && ids.every(isKey)
 }
 
-function hasKeys({ id, fnId, orderKey, idempotency }: NewCall): boolean {
-  return isKey(id) && isKey(fnId) && isKey(orderKey || '-') && isKey(idempotency?.key ?? '-')
+function hasKeys({ id, fnId, orderKey, idempotency, share }: NewCall): boolean {
+  return [id, fnId, orderKey || '-', idempotency?.key ?? '-', share ?? '-'].every(isKey)
 }
 
 function isKey(text: string): boolean {

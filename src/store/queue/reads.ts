@@ -14,6 +14,7 @@ import {
   failed,
   files,
   fns,
+  type IdempotencyRow,
   idempotencyKeys,
   listed,
   noTotals,
@@ -24,6 +25,8 @@ import {
   type Table,
   type Totals,
   totals,
+  visitorCalls,
+  visitorsDue,
 } from './rows.ts'
 
 /** A call that may be dispatched, and its position in its function's queue. */
@@ -71,8 +74,10 @@ export class QueueReads {
     return this.#rows().get(responses, id)
   }
 
-  hasIdempotencyKey(key: string): boolean {
-    return (this.#rows().get(idempotencyKeys, key)?.untilMs ?? 0) > this.totals.nowMs
+  /** Undefined once the key has expired. */
+  idempotencyKey(key: string): IdempotencyRow | undefined {
+    const row = this.#rows().get(idempotencyKeys, key)
+    return row !== undefined && row.untilMs > this.totals.nowMs ? row : undefined
   }
 
   // Calls to dispatch.
@@ -82,6 +87,26 @@ export class QueueReads {
    * continues `after` the last `position`. New calls may sort before it; a change announces them.
    */
   due(fnId: string, nowMs: number, max: number, after = ''): readonly DueCall[] {
+    const others = this.#dueIn(due, fnId, nowMs, max, after)
+    if (!this.#hasVisitorCalls(fnId)) return others
+    const ofVisitors = this.#dueIn(visitorsDue, fnId, nowMs, max, after)
+    if (others.length === 0) return ofVisitors
+    return [...others, ...ofVisitors]
+      .sort((a, b) => (a.position < b.position ? -1 : 1))
+      .slice(0, max)
+  }
+
+  /** The due calls that start before those of visitors. Empty if visitors have queued none. */
+  dueBeforeVisitors(fnId: string, nowMs: number, max: number): readonly DueCall[] {
+    return this.#hasVisitorCalls(fnId) ? this.#dueIn(due, fnId, nowMs, max, '') : []
+  }
+
+  /** A damaged counter must not hide calls. */
+  #hasVisitorCalls(fnId: string): boolean {
+    return ifIntact(() => this.#rows().get(visitorCalls, fnId) !== undefined) ?? true
+  }
+
+  #dueIn(index: Table<string>, fnId: string, nowMs: number, max: number, after: string): DueCall[] {
     const rows = this.#rows()
     const start = `${fnId} `
     // An earlier leader's clock may have been ahead, and its calls are due by that clock.
@@ -89,10 +114,10 @@ export class QueueReads {
     const found: DueCall[] = []
     for (let from = after === '' ? start : `${after} `; found.length < max;) {
       const count = max - found.length
-      const keys = rows.keys(due, start, from, count)
+      const keys = rows.keys(index, start, from, count)
       for (const key of keys) {
         const dueMs = numberFrom(key, start.length)
-        const id = ifIntact(() => this.#dueIdAt(key))
+        const id = ifIntact(() => this.#dueIdAt(index, key))
         if (id === undefined) continue
         if (dueMs > untilMs) return found
         found.push({ id, dueMs, position: key })
@@ -104,8 +129,8 @@ export class QueueReads {
   }
 
   /** Throws if the call is damaged. */
-  #dueIdAt(key: string): string {
-    const id = this.#rows().get(due, key) ?? ''
+  #dueIdAt(index: Table<string>, key: string): string {
+    const id = this.#rows().get(index, key) ?? ''
     if (this.#db.isSuspect === true)
       for (const table of [calls, requests]) this.#rows().get<unknown>(table, id)
     return id
@@ -160,7 +185,7 @@ export class QueueReads {
     return this.#page(which === 'all' ? listed : failed, `${fnId} `, max, after)
   }
 
-  /** A function's unfinished calls with this order key, oldest first. Paged like `list`. */
+  /** A function's unfinished calls with this order key, except visitors', oldest first. */
   withKey(fnId: string, orderKey: string, max: number, after = ''): readonly ListedCall[] {
     return this.#page(ordered, `${fnId} ${orderKey} `, max, after)
   }

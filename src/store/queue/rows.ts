@@ -52,6 +52,7 @@ export interface CallRow {
   readonly bytes: number
   /** The most recent attempts. */
   readonly attempts: readonly Attempt[]
+  readonly share?: string | undefined
 }
 
 export function isFinished({ state }: CallRow): boolean {
@@ -79,6 +80,17 @@ export interface IdempotencyRow {
   readonly id: string
   readonly request: string
   readonly untilMs: number
+  readonly share?: string | undefined
+}
+
+/** What a share holds, or all shares of one source. */
+export interface Usage {
+  readonly waiting: number
+  /** Of waiting and failed calls, which cannot be evicted. */
+  readonly bytes: number
+  readonly keys: number
+  readonly done: number
+  readonly doneBytes: number
 }
 
 export interface FileRow {
@@ -125,6 +137,7 @@ export const calls: Table<CallRow> = {
     writer.text(row.orderKey)
     writer.u32(row.attempt).u32(row.attemptsBefore).u48(row.endedMs).u48(row.untilMs)
     writeAttempts(writer.u48(row.bytes), row.attempts)
+    if (row.share !== undefined) writer.text(row.share)
   },
   decode(bytes) {
     const reader = new ByteReader(bytes)
@@ -143,6 +156,7 @@ export const calls: Table<CallRow> = {
       untilMs: reader.u48(),
       bytes: reader.u48(),
       attempts: readAttempts(reader),
+      share: reader.optionalText(),
     }
   },
 }
@@ -217,6 +231,15 @@ export const never = 2 ** 48 - 1
 
 export const fns: Table<FnRow> = numbersTable('f', ['waiting', 'failed', 'bytes'])
 export const files: Table<FileRow> = numbersTable('x', ['count', 'bytes'])
+export const shares: Table<Usage> = numbersTable('s', [
+  'waiting',
+  'bytes',
+  'keys',
+  'done',
+  'doneBytes',
+])
+/** By function, the unfinished calls that visitors have queued. */
+export const visitorCalls = numbersTable('u', ['waiting'])
 export const totals: Table<Totals> = numbersTable('t', [
   'nowMs',
   'lastSeq',
@@ -232,12 +255,18 @@ export const totals: Table<Totals> = numbersTable('t', [
 export const idempotencyKeys: Table<IdempotencyRow> = {
   prefix: 'k',
   isInsertOnly: false,
-  encode: ({ id, request, untilMs }, writer) => {
+  encode: ({ id, request, untilMs, share }, writer) => {
     writer.text(id).text(request).u48(untilMs)
+    if (share !== undefined) writer.text(share)
   },
   decode(bytes) {
     const reader = new ByteReader(bytes)
-    return { id: reader.text(), request: reader.text(), untilMs: reader.u48() }
+    return {
+      id: reader.text(),
+      request: reader.text(),
+      untilMs: reader.u48(),
+      share: reader.optionalText(),
+    }
   },
 }
 
@@ -255,14 +284,20 @@ function indexTable(prefix: string): Table<string> {
 
 /** Ids of the calls to dispatch, by function, due time and sequence number. */
 export const due = indexTable('w')
+/** Like `due`, for the calls that visitors have queued. The other calls start first. */
+export const visitorsDue = indexTable('v')
 /** Ids of all calls, by function, newest first. */
 export const listed = indexTable('l')
 /** Ids of the calls with an order key, by function, key and sequence number. */
 export const ordered = indexTable('o')
+/** Like `ordered`, for the calls that visitors have queued. They hold up no other calls. */
+export const visitorsOrdered = indexTable('p')
 /** Ids of failed calls, by function, newest first. */
 export const failed = indexTable('g')
 /** Ids of successful and cancelled calls, by expiry time. */
 export const finished = indexTable('h')
+/** Those of `finished` that have a share, by share and expiry time. */
+export const finishedByShare = indexTable('i')
 /** Table prefix and key of other expiring rows, by expiry time. */
 export const expiring = indexTable('e')
 
@@ -302,6 +337,10 @@ export function orderedKey(fnId: string, orderKey: string, seq: number): string 
 
 export function failedKey(fnId: string, endedMs: number, seq: number): string {
   return `${fnId} ${numberKey(never - endedMs)}${numberKey(seq)}`
+}
+
+export function shareKey(share: string, untilMs: number, id: string): string {
+  return `${share} ${untilKey(untilMs, id)}`
 }
 
 export function untilKey(untilMs: number, key: string): string {

@@ -8,13 +8,13 @@ import type { Content, QueueChanges } from './commands.ts'
 import {
   type CallRow,
   calls,
-  due,
   dueKey,
   expiring,
   failed,
   failedKey,
   files,
   finished,
+  finishedByShare,
   fns,
   type IdempotencyRow,
   idempotencyKeys,
@@ -27,11 +27,14 @@ import {
   type QueueRows,
   requests,
   responses,
+  shareKey,
   type Table,
   type Totals,
   totals,
   untilKey,
+  visitorsOrdered,
 } from './rows.ts'
+import { dueIndexOf, isVisitors, orderIndexOf, Shares } from './shares.ts'
 
 /** Approximate size of a call's metadata. */
 export const callBytes = 512
@@ -44,6 +47,7 @@ type FinalState = 'done' | 'failed' | 'cancelled'
 
 export class QueueTransaction {
   readonly rows: QueueRows
+  readonly shares: Shares
   readonly changes = {
     offered: new Map<string, number>(),
     endedIds: [] as string[],
@@ -53,6 +57,7 @@ export class QueueTransaction {
 
   constructor(rows: QueueRows, atMs: number) {
     this.rows = rows
+    this.shares = new Shares(rows)
     this.#totals = { ...(rows.get(totals, '') ?? noTotals) }
     // Time never goes back, though the clocks of two leaders may differ.
     this.#totals.nowMs = Math.max(this.#totals.nowMs, atMs)
@@ -62,7 +67,13 @@ export class QueueTransaction {
     return this.#totals
   }
 
+  /** The bytes that cannot be evicted. */
+  get heldBytes(): number {
+    return this.#totals.bytes - this.#totals.doneBytes
+  }
+
   saveTotals(): void {
+    this.shares.save(this.rows)
     this.rows.put(totals, '', { ...this.#totals })
   }
 
@@ -73,11 +84,15 @@ export class QueueTransaction {
     const { fnId, orderKey } = call
     this.#totals.lastSeq += 1
     const seq = this.#totals.lastSeq
-    const isHeld = orderKey !== '' && this.#firstOf(fnId, orderKey) !== undefined
-    if (orderKey !== '') this.rows.put(ordered, orderedKey(fnId, orderKey, seq), id)
+    const isHeld =
+      orderKey !== '' &&
+      (this.#firstOf(ordered, call) !== undefined ||
+        (isVisitors(call.share) && this.#firstOf(visitorsOrdered, call) !== undefined))
+    if (orderKey !== '') this.rows.put(orderIndexOf(call), orderedKey(fnId, orderKey, seq), id)
     this.rows.put(listed, listedKey(fnId, seq), id)
     this.#updateCounters(fnId, 1, 0, 0)
     const row: CallRow = { ...call, seq, state: 'held' }
+    this.shares.count(row, 1)
     return isHeld ? row : this.offer(id, row)
   }
 
@@ -85,16 +100,16 @@ export class QueueTransaction {
   offer(id: string, row: CallRow): CallRow {
     const { nowMs } = this.#totals
     const dueMs = Math.max(row.dueMs, nowMs)
-    this.rows.put(due, dueKey(row.fnId, dueMs, row.seq), id)
+    this.rows.put(dueIndexOf(row), dueKey(row.fnId, dueMs, row.seq), id)
     const { offered } = this.changes
     offered.set(row.fnId, dueMs > nowMs ? Math.min(dueMs, offered.get(row.fnId) ?? dueMs) : 0)
     return { ...row, state: 'waiting', dueMs }
   }
 
   /** Removes a call from the index of due calls. */
-  withdraw({ fnId, dueMs, seq, state }: CallRow): void {
-    if (state !== 'waiting') return
-    this.rows.remove(due, dueKey(fnId, dueMs, seq))
+  withdraw(row: CallRow): void {
+    if (row.state !== 'waiting') return
+    this.rows.remove(dueIndexOf(row), dueKey(row.fnId, row.dueMs, row.seq))
   }
 
   /** Moves a call to a final state, which releases the next one with its order key. */
@@ -108,6 +123,8 @@ export class QueueTransaction {
     this.#updateCounters(row.fnId, -1, state === 'failed' ? 1 : 0, responseBytes)
     const ended: CallRow = { ...row, state, bytes, endedMs: nowMs, untilMs }
     this.rows.put(calls, id, ended)
+    this.shares.count(row, -1)
+    this.shares.count(ended, 1)
     if (state === 'failed') {
       this.rows.put(failed, failedKey(row.fnId, nowMs, row.seq), id)
       this.rows.put(expiring, untilKey(untilMs, id), calls.prefix + id)
@@ -115,6 +132,7 @@ export class QueueTransaction {
       this.#totals.done += 1
       this.#totals.doneBytes += bytes
       this.rows.put(finished, untilKey(untilMs, id), id)
+      if (row.share) this.rows.put(finishedByShare, shareKey(row.share, untilMs, id), id)
     }
     this.#totals.sweepMs = Math.min(this.#totals.sweepMs, untilMs)
     this.changes.endedIds.push(id)
@@ -132,7 +150,9 @@ export class QueueTransaction {
       this.#totals.done -= 1
       this.#totals.doneBytes -= row.bytes
       this.rows.remove(finished, untilKey(row.untilMs, id))
+      if (row.share) this.rows.remove(finishedByShare, shareKey(row.share, row.untilMs, id))
     }
+    this.shares.count(row, -1)
     this.#updateCounters(row.fnId, 0, row.state === 'failed' ? -1 : 0, -responseBytes)
     return { ...row, bytes: row.bytes - responseBytes, endedMs: 0, untilMs: 0 }
   }
@@ -166,11 +186,12 @@ export class QueueTransaction {
     return row !== undefined && row.untilMs > this.#totals.nowMs ? row : undefined
   }
 
-  storeIdempotencyKey(key: string, id: string, request: string, keepMs: number): void {
+  storeIdempotencyKey(key: string, row: Omit<IdempotencyRow, 'untilMs'>, keepMs: number): void {
     const old = this.rows.get(idempotencyKeys, key)
     if (old !== undefined) this.#expire(expiring, untilKey(old.untilMs, key))
     const untilMs = this.#totals.nowMs + keepMs
-    this.rows.put(idempotencyKeys, key, { id, request, untilMs })
+    this.rows.put(idempotencyKeys, key, { ...row, untilMs })
+    this.shares.countKey(row.share, 1)
     this.rows.put(expiring, untilKey(untilMs, key), idempotencyKeys.prefix + key)
     this.#totals.idempotencyKeys += 1
     this.#totals.sweepMs = Math.min(this.#totals.sweepMs, untilMs)
@@ -198,6 +219,7 @@ export class QueueTransaction {
   #expire(table: Table<string>, key: string): void {
     const text = this.rows.get(table, key) ?? ''
     if (text[0] === idempotencyKeys.prefix && table === expiring) {
+      this.shares.countKey(this.rows.get(idempotencyKeys, text.slice(1))?.share, -1)
       this.rows.remove(idempotencyKeys, text.slice(1))
       this.rows.remove(expiring, key)
       this.#totals.idempotencyKeys -= 1
@@ -209,31 +231,47 @@ export class QueueTransaction {
     this.remove(id, row)
   }
 
-  /** Evicts the successful calls that would expire first, until `bytes` more fit the limits. */
-  evict(bytes: number, { doneMax, bytesMax }: Limits): void {
+  /**
+   * Evicts successful calls until `bytes` more fit the limits. They are taken from the largest
+   * share, and within it those that would expire first.
+   */
+  evict(bytes: number, limits: Limits): void {
+    const { doneMax, bytesMax } = limits
     const isOver = () => this.#totals.done > doneMax || this.#totals.bytes + bytes > bytesMax
     // Bounded, so that lowering a limit does not block the event loop.
     let left = evictedMin + bytes / callBytes
-    for (let from = ''; left > 0 && this.#totals.done > 0 && isOver(); left -= sweptMin) {
-      for (from of this.rows.keys(finished, '', from, sweptMin)) {
-        if (isOver()) this.#expire(finished, from)
+    let candidates: readonly string[] | undefined
+    for (; left > 0 && this.#totals.done > 0 && isOver(); left -= sweptMin) {
+      candidates ??= this.shares.list(this.rows)
+      const share = this.shares.chooseToEvict(candidates, this.#totals, limits)
+      const [table, start] = share === undefined ? [finished, ''] : [finishedByShare, `${share} `]
+      for (const key of this.rows.keys(table, start, start, sweptMin)) {
+        if (isOver()) this.#expire(table, key)
       }
     }
   }
 
   // Derived data.
 
-  #firstOf(fnId: string, orderKey: string): string | undefined {
-    return this.rows.keys(ordered, `${fnId} ${orderKey} `, '', 1)[0]
+  #firstOf(index: Table<string>, { fnId, orderKey }: CallRow): string | undefined {
+    return this.rows.keys(index, `${fnId} ${orderKey} `, '', 1)[0]
   }
 
-  #leaveOrder({ fnId, orderKey, seq, state }: CallRow): void {
-    this.rows.remove(ordered, orderedKey(fnId, orderKey, seq))
-    if (state === 'held') return
-    const key = this.#firstOf(fnId, orderKey)
-    const id = key === undefined ? undefined : this.rows.get(ordered, key)
-    const next = id === undefined ? undefined : this.rows.get(calls, id)
-    if (id !== undefined && next !== undefined) this.rows.put(calls, id, this.offer(id, next))
+  /** A visitor's call waits for all earlier calls, and another call only for those like it. */
+  #leaveOrder(row: CallRow): void {
+    this.rows.remove(orderIndexOf(row), orderedKey(row.fnId, row.orderKey, row.seq))
+    if (row.state === 'held') return
+    const first = this.#firstOf(ordered, row)
+    if (first !== undefined) this.#release(ordered, first)
+    const ofVisitor = this.#firstOf(visitorsOrdered, row)
+    if (ofVisitor !== undefined && (first === undefined || ofVisitor < first))
+      this.#release(visitorsOrdered, ofVisitor)
+  }
+
+  #release(index: Table<string>, key: string): void {
+    const id = this.rows.get(index, key) ?? ''
+    const row = this.rows.get(calls, id)
+    if (row?.state === 'held') this.rows.put(calls, id, this.offer(id, row))
   }
 
   #updateCounters(fnId: string, waiting: number, failures: number, bytes: number): void {
