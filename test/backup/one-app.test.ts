@@ -36,9 +36,14 @@ async function redis(at: Workspace, app: string, lines: string[]) {
 const statusOf = async (server: Fnd, path: string, headers = {}) =>
   (await fetch(server.url + path, { headers })).status
 
-async function expectAsSaved(server: Fnd, at: Workspace, app: string): Promise<void> {
+async function expectAsSaved(
+  server: Fnd,
+  at: Workspace,
+  app: string,
+  token = 'old',
+): Promise<void> {
   expect(await (await fetch(`${server.url}/t/${app}/web/`)).json()).toEqual(ledger.acknowledged)
-  expect(await (await fetch(`${server.url}/t/${app}/env`)).text()).toBe('red,old,')
+  expect(await (await fetch(`${server.url}/t/${app}/env`)).text()).toBe(`red,${token},`)
   expect(Bun.deepEquals(await redis(at, app, reads), savedKeys)).toBe(true)
 }
 
@@ -86,6 +91,9 @@ test('an app goes back to the backup, and is never seen in between', async () =>
     'stops mounting the volume shop/extra',
     '4 Redis keys',
     'volume shop/web',
+    'keeps the present values of TOKEN of shop/env',
+    'deletes secrets that the backup lacks: LATER of shop/env',
+    'passwords from the time of the backup',
     '--yes',
   ])
     expect(question).toContain(part)
@@ -97,16 +105,62 @@ test('an app goes back to the backup, and is never seen in between', async () =>
   await until(async () => {
     const response = await fetch(`${fnd.url}/t/shop/env`)
     const text = await response.text()
-    if (response.ok) expect(['new', 'blue,new,1', 'red,old,']).toContain(text)
-    return text === 'red,old,' || Bun.peek.status(restoring) !== 'pending'
+    if (response.ok) expect(['new', 'blue,new,1', 'red,new,']).toContain(text)
+    return text === 'red,new,' || Bun.peek.status(restoring) !== 'pending'
   })
   expect(await redis(user, 'shop', ['GET cart'])).toEqual(['full'])
   expect(await restoring).toMatchObject({ functions: 2, volumes: 1, keys: 3, stopped: false })
-  await expectAsSaved(fnd, user, 'shop')
+  await expectAsSaved(fnd, user, 'shop', 'new')
   expect(await statusOf(fnd, '/t/shop/extra')).toBe(404)
   expect(await statusOf(fnd, '/t/blog/api')).toBe(200)
   expect(await user.fails('volumes cp shop/web:data/later later')).toContain('has no data/later')
   expect(readdirSync(TMPDIR)).toEqual([])
+})
+
+test('replaced credentials stay, wherever they were set, unless the older value is asked for', async () => {
+  const [oldKey, newKey] = ['the-first-invoke-key', 'the-second-invoke-key']
+  const setKey = async (key: string) =>
+    fnd.api('PUT', `/v2/apps/${await fnd.appId('vault')}`, {
+      annotations: { 'fnd.io/invoke-key': key },
+    })
+  const logIn = (name: string) =>
+    user.ok(`registries set vault registry.example --username ${name} --password-stdin`, {
+      stdin: 'word',
+    })
+  const call = (key: string) =>
+    fetch(`${fnd.url}/t/vault/env`, { headers: { 'fnd-invoke-key': key } })
+  await user.ok('deploy env.ts --app vault --name env')
+  await user.ok('secrets set vault/env COLOR=old TOKEN=old LATER=old')
+  await setKey(oldKey)
+  await logIn('before')
+  await user.ok('backup vault.backup')
+  await user.ok('secrets set vault/env COLOR=new')
+  await user.ok('secrets set vault TOKEN=new')
+  await user.ok('secrets unset vault/env TOKEN LATER')
+  await setKey(newKey)
+  await logIn('after')
+
+  const restore = 'restore vault.backup --app vault --yes'
+  expect(await user.fails(`${restore} --old-secret COLOUR`)).toContain('has no secret COLOUR')
+  const { stdout, stderr } = await user.run(restore)
+  expect(stderr).toContain('brings back secrets that were removed since: LATER of vault/env\n')
+  expect(stdout).toContain(
+    'of TOKEN of vault, COLOR of vault/env, the login for registry.example, the invoke key.',
+  )
+  expect([await (await call(newKey)).text(), (await call(oldKey)).status]).toEqual([
+    'new,new,old',
+    401,
+  ])
+  expect(await user.ok('registries ls vault')).toContain('after')
+  await user.ok(`${restore} --old-secret TOKEN`)
+  expect(await (await call(newKey)).text()).toBe('new,old,old')
+
+  await user.ok('fns rm vault/env')
+  await fnd.api('PUT', `/fnd/v1/apps/${await fnd.appId('vault')}/pending-secrets/env`, {
+    set: { COLOR: 'next' },
+  })
+  await user.ok(restore)
+  expect(await (await call(newKey)).text()).toBe('next,old,old')
 })
 
 test('a copy is stopped, and refers to nothing of the original', async () => {

@@ -21,6 +21,9 @@ import type { Rows } from '../../store/state/rows.ts'
 /** Decrypted values by name. */
 export type SecretValues = Readonly<Record<string, string>>
 
+/** When secrets were set, by the name of their function or `''` for the app, and by their own. */
+export type SecretTimes = ReadonlyMap<string, ReadonlyMap<string, number>>
+
 export interface SavedFn {
   /** The version that was serving, since that of an unfinished rollout may never have started. */
   readonly fn: Fn
@@ -36,6 +39,7 @@ export interface SavedLogin {
   readonly username: string
   readonly password: string
   readonly identityToken: string
+  readonly updatedMs: number
 }
 
 export interface SavedVolume {
@@ -50,6 +54,7 @@ export interface SavedApp {
   readonly secrets: SecretValues
   /** By the name of a function that had not been deployed yet. */
   readonly pendingSecrets: ReadonlyMap<string, SecretValues>
+  readonly secretTimes: SecretTimes
   readonly logins: readonly SavedLogin[]
   readonly fns: readonly SavedFn[]
   readonly redis: RedisApp | undefined
@@ -85,15 +90,30 @@ export function readSavedApp(rows: Rows, box: SecretBox, name: string): SavedApp
     }
   }
   const logins = registries.queries(rows).registries(appId)
+  const savedFns = fns.queries(rows).fns({ appId }, all)
+  const pendingFns = pendingFnsOf(rows, appId)
+  const timesOf = (fnId: string) =>
+    new Map(
+      secrets
+        .queries(rows)
+        .secrets({ appId, fnId })
+        .map(one => [one.name, one.updatedMs]),
+    )
+  const owners = [
+    { name: '', id: '' },
+    ...savedFns,
+    ...pendingFns.map(one => ({ ...one, id: one.fnId })),
+  ]
   return {
     app,
+    secretTimes: new Map(owners.map(one => [one.name, timesOf(one.id)])),
     secrets: secretsOf(''),
-    pendingSecrets: new Map(pendingFnsOf(rows, appId).map(one => [one.name, secretsOf(one.fnId)])),
-    logins: logins.map(({ host, username, sealed }) => {
+    pendingSecrets: new Map(pendingFns.map(one => [one.name, secretsOf(one.fnId)])),
+    logins: logins.map(({ host, username, sealed, updatedMs }) => {
       const secret = decrypt(sealed, ownerOfLogin({ appId, host }), `the login for ${host}`)
-      return { host, username, ...JSON.parse(secret) }
+      return { host, username, updatedMs, ...JSON.parse(secret) }
     }),
-    fns: fns.queries(rows).fns({ appId }, all).map(readFn),
+    fns: savedFns.map(readFn),
     redis: findRedisApp(rows, appId),
     volumes: volumesOf(rows, name),
   }

@@ -6,6 +6,7 @@ import { countOf } from '../../base/format.ts'
 import { restoredGroupText } from '../../model/services/replica-groups.ts'
 import type { BackupNotes, BackupSource } from '../../store/snapshot/backup.ts'
 import { yesOption } from '../confirm.ts'
+import { joinValues } from '../flags/options.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { endpointHelp } from './bucket.ts'
 import type { RestoreAppFlags } from './one-app/restore-app.ts'
@@ -28,6 +29,11 @@ export function addRestore(program: CliCommand): void {
     .option('--paused', 'run no queued calls or schedules until `fnd calls resume`')
     .option('--app <name>', 'restore only this app, into the running cluster')
     .option('--as <name>', 'with --app: restore a stopped copy under this name')
+    .option(
+      '--old-secret <name>',
+      "with --app: take the backup's value, even if it was replaced since; repeatable",
+      joinValues,
+    )
     .option('--endpoint <url>', endpointHelp)
     .option('--key-file <file>', 'the key from fnd offsite enable')
     .option('--at <time>', "the bucket's last point up to this time, such as 2h")
@@ -112,6 +118,8 @@ async function noteOtherPoints(
 function checkAppFlags(flags: RestoreFlags): void {
   if (flags.app === undefined) {
     if (flags.as !== undefined) throw new CliError('usage', '--as needs --app <name>')
+    if (flags.oldSecret !== undefined)
+      throw new CliError('usage', '--old-secret needs --app <name>')
     return
   }
   if (flags.as === '') throw new CliError('usage', '--as is empty')

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { SavedApp, SavedFn, SecretValues } from '../../../backup/one-app/saved-app.ts'
 import { layersSetting } from '../../../model/images/stored-image.ts'
 import { publishSetting } from '../../../model/network/published-ports.ts'
-import type { Trigger } from '../../../model/objects.ts'
+import type { Fn, Trigger } from '../../../model/objects.ts'
 import { hostsOf, shareHostSetting } from '../../../model/routing/hosts.ts'
 import { digestSetting } from '../../../model/settings/settings.ts'
 import type { WireApp, WireFn, WireTrigger } from '../../../wire/objects.ts'
@@ -14,6 +14,7 @@ import type { FndClient } from '../../client.ts'
 import { httpEndpoint, listSecrets, listTriggers, type Owner } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { appUpdate, fnUpdate, type PresentApp, surplusFns, valuesOf } from './plan.ts'
+import { includes, type SecretsPlan } from './secrets.ts'
 
 /** By the id that the function has in the cluster. */
 export type RestoredFns = ReadonlyMap<string, SavedFn>
@@ -22,9 +23,10 @@ export type RestoredFns = ReadonlyMap<string, SavedFn>
 export async function writeObjects(
   session: Session,
   app: WireApp,
-  saved: SavedApp,
+  plan: SecretsPlan,
   present: PresentApp,
 ): Promise<RestoredFns> {
+  const { saved } = plan
   const { client } = session
   const app_id = app.id
   for (const { id } of surplusFns(saved, present))
@@ -33,17 +35,20 @@ export async function writeObjects(
     app_id,
     body: appUpdate(saved.app, app),
   })
-  await writeSecrets(session, { app_id }, saved.secrets)
-  await writeLogins(client, app_id, saved)
-  await writePendingSecrets(client, app_id, saved)
+  await writeSecrets(session, { app_id }, saved.secrets, isUntouched(plan, ''))
+  await writeLogins(client, app_id, plan)
+  await writePendingSecrets(client, app_id, plan)
   await releasePorts(session, saved, present)
   const restored = new Map<string, SavedFn>()
   // A shared folder gets the files of the service that is written last.
   for (const one of saved.fns.toSorted((a, b) => b.filesRank - a.filesRank)) {
     const old = present.fns.find(({ name }) => name === one.fn.name)
     if (old !== undefined) await endCanary(session, old.id)
-    const id = await writeFn(session, app_id, one, old)
-    await writeSecrets(session, { fn_id: id }, one.secrets)
+    const isKept = isUntouched(plan, one.fn.name)
+    // Secrets that wait for the function have reserved another id for it.
+    const hasKept = present.secretTimes.get(one.fn.name)?.keys().some(isKept)
+    const id = await writeFn(session, app_id, hasKept ? { ...one.fn, id: '' } : one.fn, old)
+    await writeSecrets(session, { fn_id: id }, one.secrets, isKept)
     restored.set(id, one)
   }
   await writeTriggers(client, app_id, restored)
@@ -74,7 +79,7 @@ async function endCanary(session: Session, fn_id: string): Promise<void> {
 async function writeFn(
   session: Session,
   app_id: string,
-  { fn }: SavedFn,
+  fn: Fn,
   old: WireFn | undefined,
 ): Promise<string> {
   const body = fnUpdate(fn, old, Date.now())
@@ -98,9 +103,18 @@ async function writeFn(
   return old.id
 }
 
-async function writeSecrets(session: Session, owner: Owner, set: SecretValues): Promise<void> {
+function isUntouched({ untouched }: SecretsPlan, owner: string): (name: string) => boolean {
+  return name => includes(untouched, { owner, name })
+}
+
+async function writeSecrets(
+  session: Session,
+  owner: Owner,
+  set: SecretValues,
+  isKept: (name: string) => boolean,
+): Promise<void> {
   const names = (await listSecrets(session.client, owner)).map(({ name }) => name)
-  const unset = names.filter(name => !Object.hasOwn(set, name))
+  const unset = names.filter(name => !Object.hasOwn(set, name) && !isKept(name))
   if (unset.length + Object.keys(set).length === 0) return
   const body = { set, unset }
   if ('fn_id' in owner)
@@ -112,23 +126,28 @@ async function writeSecrets(session: Session, owner: Owner, set: SecretValues): 
 async function writePendingSecrets(
   client: FndClient,
   appId: string,
-  { fns, pendingSecrets }: SavedApp,
+  plan: SecretsPlan,
 ): Promise<void> {
+  const { fns, pendingSecrets } = plan.saved
   const pending = Map.groupBy(await listPendingSecrets(client, appId), one => one.function)
-  for (const { fn } of fns) {
-    const unset = pending.get(fn.name)?.map(({ name }) => name)
-    if (unset !== undefined) await updatePendingSecrets(client, appId, fn.name, { unset })
-  }
-  for (const [fnName, set] of pendingSecrets) {
+  const none = fns.map(({ fn }) => [fn.name, {}] as const)
+  for (const [fnName, set] of [...none, ...pendingSecrets]) {
     const names = pending.get(fnName)?.map(({ name }) => name) ?? []
-    const unset = names.filter(name => !Object.hasOwn(set, name))
+    const unset = names.filter(
+      name => !Object.hasOwn(set, name) && !isUntouched(plan, fnName)(name),
+    )
+    if (unset.length + Object.keys(set).length === 0) continue
     await updatePendingSecrets(client, appId, fnName, { set, unset })
   }
 }
 
-async function writeLogins(client: FndClient, app_id: string, { logins }: SavedApp): Promise<void> {
+async function writeLogins(
+  client: FndClient,
+  app_id: string,
+  { saved: { logins }, keptHosts }: SecretsPlan,
+): Promise<void> {
   const { items } = await client.request('GET /fnd/v1/apps/:app_id/registries', { app_id })
-  for (const { host } of items)
+  for (const { host } of items.filter(one => !keptHosts.includes(one.host)))
     await client.request('DELETE /fnd/v1/apps/:app_id/registries/:host', { app_id, host })
   for (const { host, username, password, identityToken } of logins) {
     const body = { username, password, identity_token: identityToken }

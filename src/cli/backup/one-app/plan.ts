@@ -1,6 +1,6 @@
 /** Decides what the restore of one app writes, and describes what it replaces. Pure. */
 
-import type { SavedApp, SavedFn } from '../../../backup/one-app/saved-app.ts'
+import type { SavedApp, SavedFn, SecretTimes } from '../../../backup/one-app/saved-app.ts'
 import { parseExact } from '../../../base/parse/json-text.ts'
 import {
   appNetworkOf,
@@ -35,6 +35,9 @@ export interface PresentApp {
   readonly app: WireApp | undefined
   readonly fns: readonly WireFn[]
   readonly triggers: readonly WireTrigger[]
+  readonly secretTimes: SecretTimes
+  /** When each registry's login was set, by its host. */
+  readonly loginTimes: ReadonlyMap<string, number>
   /** Such as `12 Redis keys`. */
   readonly keys: string | undefined
   /** As `app/function`. A volume outlasts its app. */
@@ -194,7 +197,10 @@ export function appUpdate(app: App, present: WireApp): Values {
     [restoringSetting]: true,
   }
   const sha256 = invokeKeyHashOf(app.annotations)
-  if (sha256 !== undefined) annotations[invokeKeySetting] = { sha256 }
+  // An update that repeats the hidden value keeps the present key, which may replace a leaked one.
+  const presentKey = present.annotations?.[invokeKeySetting]
+  if (presentKey !== undefined) annotations[invokeKeySetting] = presentKey
+  else if (sha256 !== undefined) annotations[invokeKeySetting] = { sha256 }
   return { syslog_url: app.syslogUrl, ...replacing(app.config, annotations, present) }
 }
 

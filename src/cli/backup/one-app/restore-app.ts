@@ -9,7 +9,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { describeLoss, type Loss } from '../../../backup/losses.ts'
-import type { SavedApp } from '../../../backup/one-app/saved-app.ts'
+import type { SavedApp, SecretTimes } from '../../../backup/one-app/saved-app.ts'
 import { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
 import { FndError } from '../../../base/errors.ts'
@@ -19,13 +19,15 @@ import { shellWord } from '../../../base/shell-word.ts'
 import { replicaGroupsOf, restoredGroupText } from '../../../model/services/replica-groups.ts'
 import { isStopped } from '../../../model/services/stopped.ts'
 import { restoringSetting } from '../../../model/settings/settings.ts'
-import type { WireApp } from '../../../wire/objects.ts'
+import type { WireApp, WireFn } from '../../../wire/objects.ts'
+import type { WireSecret } from '../../../wire/secrets.ts'
 import { describeKeys } from '../../apps/losses.ts'
+import { listPendingSecrets } from '../../apps/secret-owners.ts'
 import { changeAndFollow } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { confirmLoss } from '../../confirm.ts'
 import { countByKind } from '../../fn-kinds.ts'
-import { findApp, listFns, listTriggers } from '../../objects.ts'
+import { findApp, listFns, listSecrets, listTriggers } from '../../objects.ts'
 import { startInOrder, stopInOrder } from '../../ordered-switch.ts'
 import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
@@ -50,10 +52,19 @@ import {
   type PresentApp,
   replacedVolumes,
 } from './plan.ts'
+import {
+  adviseOnKept,
+  describeSecrets,
+  planSecrets,
+  type SecretsChoice,
+  type SecretsPlan,
+} from './secrets.ts'
 
 export interface RestoreAppFlags {
   readonly app: string
   readonly as?: string
+  /** Names, separated by commas. */
+  readonly oldSecret?: string
   readonly yes?: true
 }
 
@@ -87,27 +98,34 @@ export async function restoreApp(
   await checkHostsAreFree(client, saved)
   await checkPortsAreFree(client, saved)
 
+  const choice = { backupMs: backup.head.createdMs, oldNames: flags.oldSecret?.split(',') ?? [] }
+  const planned = planSecrets(saved, present, choice)
+  const volumes = mountedVolumes(saved).length
+
   const createdAt = new Date(backup.head.createdMs).toISOString()
   const warnings = [...warningsOf(backup, original), ...findOldAddresses(original, present)]
   for (const group of replicaGroupsOf(saved.fns.map(({ fn }) => fn)).keys())
     warnings.push(restoredGroupText(name, group))
   for (const warning of warnings) terminal.note(`warning: ${warning}`)
-  const losses = describeLosses(saved, present)
+  const losses = [...describeLosses(saved, present), ...describeSecrets(planned)]
   if (losses.length > 0) {
     const heading = `The restore of the backup from ${createdAt} stops ${name} on ${client.url}, and:`
-    terminal.note([heading, ...losses.map(line => `- ${line}`)].join('\n'))
+    terminal.note(
+      [heading, ...losses.map(line => `- ${line}`), ...adviseOnKept(planned, volumes > 0)].join(
+        '\n',
+      ),
+    )
     if (!flags.yes) await confirmLoss(terminal, 'restore', name)
   }
 
   await sendCode(session, backup, saved)
   // By then, the newest point may be one of the partly restored app.
   const retry = `run the same command again${isPoint ? `, with --at ${createdAt}` : ''}`
-  const { fns, keys } = await replaceApp(session, backup, saved, retry)
+  const { fns, keys, secrets } = await replaceApp(session, backup, saved, choice, retry)
   const restored = Array.from(fns, ([id, { fn }]) => ({ ...fn, id }))
   const toStart = isCopy ? [] : restored.filter(fn => !isStopped(fn))
   const started = await startInOrder(session, toStart, 'resume')
 
-  const volumes = mountedVolumes(saved).length
   const stopped = toStart.length === 0 && fns.size > 0
   const parts = [
     await countByKind(client, restored),
@@ -117,18 +135,8 @@ export async function restoreApp(
   const lines = [
     `restored ${name} from the backup of ${createdAt}: ${parts.join(', ')}`,
     'Queued calls in the backup were not restored. Those that wait in this cluster still run.',
+    ...notesAfter(saved, present, secrets, flags),
   ]
-  for (const volume of replacedVolumes(saved, present)) {
-    lines.push(
-      `The previous files are in the last snapshot with the reason copy: fnd volumes snapshots ${shellWord(volume)}`,
-    )
-  }
-  if (isCopy) {
-    lines.push(
-      `The copy has the secrets and schedules of ${flags.app}, and none of its host names.`,
-      `Its addresses are listed by: fnd triggers list ${name}`,
-    )
-  }
   if (stopped) lines.push(`It is stopped. Start it with: fnd start ${shellWord(name)}`)
   const result = { app: name, created_at: createdAt, functions: fns.size, volumes, keys, stopped }
   // The data has been replaced even if a service then does not start.
@@ -136,7 +144,31 @@ export async function restoreApp(
     terminal.note(lines.join('\n'))
     throw cause
   })
-  await session.print(result, () => lines.join('\n'))
+  await session.print({ ...result, kept_secrets: secrets.kept }, () => lines.join('\n'))
+}
+
+function notesAfter(
+  saved: SavedApp,
+  present: PresentApp,
+  secrets: SecretsPlan,
+  flags: RestoreAppFlags,
+): string[] {
+  const { name } = saved.app
+  const lines: string[] = []
+  if (secrets.kept.length > 0) lines.push(`Kept the present values of ${secrets.kept.join(', ')}.`)
+  lines.push(...adviseOnKept(secrets, mountedVolumes(saved).length > 0))
+  for (const volume of replacedVolumes(saved, present)) {
+    lines.push(
+      `The previous files are in the last snapshot with the reason copy: fnd volumes snapshots ${shellWord(volume)}`,
+    )
+  }
+  if (flags.as !== undefined) {
+    lines.push(
+      `The copy has the secrets and schedules of ${flags.app}, and none of its host names.`,
+      `Its addresses are listed by: fnd triggers list ${name}`,
+    )
+  }
+  return lines
 }
 
 /** Throws `CliError` unless an earlier point can stand in. */
@@ -168,12 +200,14 @@ async function replaceApp(
   session: Session,
   backup: UnpackedBackup,
   saved: SavedApp,
+  choice: SecretsChoice,
   retry: string,
-): Promise<{ fns: RestoredFns; keys: number }> {
+): Promise<{ fns: RestoredFns; keys: number; secrets: SecretsPlan }> {
   const { client, terminal } = session
   const { name } = saved.app
   // The app may have changed while the question was open.
   const present = await findPresent(client, name)
+  const secrets = planSecrets(saved, present, choice)
   const presentIds = present.fns.map(({ id }) => id)
   await session.discards.confirmAhead(client, presentIds)
   const app = await markAsRestoring(session, saved, present)
@@ -181,13 +215,13 @@ async function replaceApp(
   using _ = terminal.interrupts.explain(() => unfinished)
   try {
     await stopInOrder(session, present.fns)
-    const fns = await writeObjects(session, app, saved, present)
+    const fns = await writeObjects(session, app, secrets, present)
     await sendVolumes(session, backup, saved)
     const keys = await sendKeys(session, backup, saved, app.id)
     const body = { annotations: { [restoringSetting]: '' } }
     await changeAndFollow(session, 'PUT /v2/apps/:app_id', { app_id: app.id, body })
     await checkServices(session, [...fns.keys()], 'stopped')
-    return { fns, keys }
+    return { fns, keys, secrets }
   } catch (cause) {
     terminal.note(unfinished)
     throw cause
@@ -210,13 +244,33 @@ async function markAsRestoring(
 async function findPresent(client: FndClient, name: string): Promise<PresentApp> {
   const app = await findApp(client, name)
   const { items } = await client.request('GET /fnd/v1/volumes')
+  const fns = app ? await listFns(client, app.id) : []
+  const logins =
+    app && (await client.request('GET /fnd/v1/apps/:app_id/registries', { app_id: app.id }))
   return {
     app,
-    fns: app ? await listFns(client, app.id) : [],
+    fns,
+    secretTimes: app ? await findSecretTimes(client, app, fns) : new Map(),
+    loginTimes: new Map(logins?.items.map(one => [one.host, Date.parse(one.updated_at)])),
     triggers: app ? await listTriggers(client, app.id) : [],
     keys: app && (await describeKeys(client, app.id)),
     volumes: items.map(one => one.function),
   }
+}
+
+async function findSecretTimes(
+  client: FndClient,
+  app: WireApp,
+  fns: readonly WireFn[],
+): Promise<SecretTimes> {
+  const byOwner = new Map<string, readonly WireSecret[]>(
+    Map.groupBy(await listPendingSecrets(client, app.id), one => one.function),
+  )
+  byOwner.set('', await listSecrets(client, { app_id: app.id }))
+  for (const { id, name } of fns) byOwner.set(name, await listSecrets(client, { fn_id: id }))
+  const timesOf = (list: readonly WireSecret[]) =>
+    new Map(list.map(one => [one.name, Date.parse(one.updated_at)]))
+  return new Map(Array.from(byOwner, ([owner, list]) => [owner, timesOf(list)]))
 }
 
 function warningsOf({ head }: UnpackedBackup, saved: SavedApp): string[] {

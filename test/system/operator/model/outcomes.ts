@@ -140,10 +140,13 @@ function saveOrRestore(model: Model, kind: 'backup' | 'restore' | 'snapshot' | '
   }
   if (backup === undefined) return []
   Object.assign(model, structuredClone(backup), { records: [], hasAttempt: false })
+  // A secret that the backup has keeps its present value, and one that it lacks is deleted.
+  model.app.secret &&= app.secret
   // A service that still exists keeps its own earlier versions.
   for (const [name, saved] of Object.entries(model.app.services)) {
     store(app, name, versionOf(saved))
-    const restored = { ...serviceOf(app, name), secret: saved.secret, canary: undefined }
+    const secret = saved.secret && (serviceOf(app, name).secret || saved.secret)
+    const restored = { ...serviceOf(app, name), secret, canary: undefined }
     versionOf(restored).isRestored = true
     setIsStopped(restored, saved.isStopped)
     model.app.services[name] = restored
