@@ -21,6 +21,16 @@ const identitySchema = () =>
   t.Object(rights, { title: 'Identity', description: 'What a token may do.' })
 export type WireIdentity = Json<typeof identitySchema>
 
+const createdSchema = () =>
+  t.Object(
+    { tokens: t.Array(t.String()), join_tokens: t.Array(t.String()) },
+    {
+      description:
+        'Only in the list: the names of the access tokens and the ids of the join tokens that were made with it, directly or not.',
+    },
+  )
+export type WireCreatedTokens = Json<typeof createdSchema>
+
 const accessTokenSchema = () =>
   t.Object(
     {
@@ -28,6 +38,7 @@ const accessTokenSchema = () =>
       hosts,
       created_at: t.String(),
       created_by: t.String(),
+      created: t.Optional(createdSchema()),
       last_used_at: time('Accurate to a minute. Null if it was never used.'),
       token: optional('The secret, only in the response that creates it.'),
       warning: optional('Why this node cannot enforce its limits.'),
@@ -158,9 +169,13 @@ export const accessRoutes = {
     'DELETE /fnd/v1/tokens/:name': {
       summary: 'Revoke an access token',
       description: 'Responds when no node accepts it, which takes 5 s if one is unreachable.',
+      note: 'It also revokes the tokens that were made with this one, and a notice lists them.',
       params: t.Object({ name: idParameter('Name of the token') }),
+      query: t.Object({
+        keep_created: optional('With true, the tokens that were made with it stay valid'),
+      }),
       response: noBody('Deleted'),
-      errors: [404, 409, 503],
+      errors: [400, 404, 409, 503],
     },
   }),
   ...group({ tag: 'Access', isReplicated: true })({

@@ -272,6 +272,7 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
   'token.create': { type: 'token.create', token: aToken },
   'token.use': { type: 'token.use', ids: ['i'], atMs: 12 },
   'token.delete': { type: 'token.delete', name: 'ci' },
+  'token.revoke': { type: 'token.revoke', name: 'ci', keepsCreated: false },
   'audit.record': { type: 'audit.record' },
   'bundle.upload': { type: 'bundle.upload', app: 'a', hash: 'h', atMs: 13 },
   'offsite.enable': {

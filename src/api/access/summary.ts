@@ -124,6 +124,17 @@ function describeOther(state: Reads, names: Names, step: Command): Description {
       const app = state.tokens().find(({ name }) => name === step.name)?.app ?? ''
       return { app, object: step.name, summary: '' }
     }
+    case 'token.revoke': {
+      const token = state.tokens().find(({ name }) => name === step.name)
+      const names = token
+        ? state
+            .createdTokens()(token.id)
+            .map(({ name }) => name)
+        : []
+      const summary =
+        names.length === 0 ? '' : `${step.keepsCreated ? 'kept' : 'with'} ${names.join(', ')}`
+      return { app: token?.app ?? '', object: step.name, summary }
+    }
     default:
       return { ...noDescription, ...describeCredential(step) }
   }

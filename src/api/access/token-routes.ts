@@ -2,10 +2,12 @@
 import { FndError } from '../../base/errors.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
-import { type Role, roles } from '../../model/access.ts'
+import { namesOfCreated, type Role, roles } from '../../model/access.ts'
 import { hostAddresses } from '../../model/routing/hosts.ts'
+import { notice } from '../../model/warnings/notices.ts'
+import { tokenCreatorsSince } from '../../store/state/kinds/token-creators.ts'
 import type { StoredToken } from '../../store/state/kinds/tokens.ts'
-import { accessTokenBody, type WireAccessToken } from '../../wire/access.ts'
+import { accessTokenBody, type WireAccessToken, type WireCreatedTokens } from '../../wire/access.ts'
 import { type AdminDeps, deletedResponse, stampFrom } from '../admin.ts'
 import type { NodeReports } from '../cluster/node.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -31,16 +33,59 @@ export function tokensApi(deps: TokensApiDeps): RouteHandlers {
     },
     'GET /fnd/v1/tokens': async () => {
       await readBarrier.linearize()
-      return jsonResponse({ items: tokens.list().map(tokenToWire) })
+      const createdWith = createdLookup(deps)
+      const items = tokens
+        .list()
+        .map(one => ({ ...tokenToWire(one), created: createdWith(one.id) }))
+      return jsonResponse({ items })
     },
     'POST /fnd/v1/tokens': ({ request, body }) => create(deps, request, body),
-    'DELETE /fnd/v1/tokens/:name': async ({ request, params }) => {
-      const command = { type: 'token.delete', name: String(params.name ?? '') } as const
-      const response = deletedResponse(await guard.adminRequestOf(request).propose(command))
-      await tokens.spreadRevocation()
-      return response
+    'DELETE /fnd/v1/tokens/:name': ({ request, params, query }) => {
+      const { keep_created: keeps = 'false' } = query
+      if (keeps !== 'true' && keeps !== 'false')
+        throw invalidField('keep_created', 'must be true or false')
+      return revoke(deps, request, String(params.name ?? ''), keeps === 'true')
     },
   }
+}
+
+/** Looks up what was made with a token, by its id. Expired join tokens are listed nowhere. */
+function createdLookup({ state, clock }: TokensApiDeps): (id: string) => WireCreatedTokens {
+  const createdWith = state.createdTokens()
+  const valid = new Set(state.joinTokens(clock.nowMs()).map(({ id }) => id))
+  return id => {
+    const created = createdWith(id)
+    return {
+      tokens: created.flatMap(({ table, name }) => (table === 'tokens' ? name : [])),
+      join_tokens: created.flatMap(one => (valid.has(one.id) ? one.id : [])),
+    }
+  }
+}
+
+async function revoke(deps: TokensApiDeps, request: Request, name: string, keepsCreated: boolean) {
+  const { state, tokens, guard, readBarrier } = deps
+  const adminRequest = guard.adminRequestOf(request)
+  await readBarrier.linearize()
+  const token = state.tokens().find(one => one.name === name)
+  const names = token ? namesOfCreated(createdLookup(deps)(token.id)) : []
+  // A leaked token must be revocable during a rolling upgrade too, when only this one can end.
+  const endsOnlyOne =
+    state.clusterVersion() < tokenCreatorsSince && (keepsCreated || names.length === 0)
+  const response = deletedResponse(
+    await adminRequest.propose(
+      endsOnlyOne ? { type: 'token.delete', name } : { type: 'token.revoke', name, keepsCreated },
+    ),
+  )
+  if (names.length > 0) {
+    const what = `what was made with ${name}: ${names.join(', ')}`
+    adminRequest.addNotice(
+      keepsCreated
+        ? notice('tokens-kept', `kept ${what}`)
+        : notice('tokens-revoked', `also revoked ${what}`),
+    )
+  }
+  await tokens.spreadRevocation()
+  return response
 }
 
 async function create(deps: TokensApiDeps, request: Request, body: typeof accessTokenBody.static) {

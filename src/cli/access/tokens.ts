@@ -1,5 +1,5 @@
 import { InvalidArgumentError, Option } from 'commander'
-import { roles } from '../../model/access.ts'
+import { namesOfCreated, roles } from '../../model/access.ts'
 import type { WireAccessToken } from '../../wire/access.ts'
 import { joinValues, wholeSeconds } from '../flags/options.ts'
 import { formatTable } from '../output/table.ts'
@@ -47,13 +47,29 @@ export function addTokens(program: CliCommand): void {
   tokens
     .command('revoke')
     .alias('rm')
-    .description('revoke a token on all nodes')
+    .description('revoke a token, and the tokens that were made with it, on all nodes')
     .argument('<name>', 'name of the token')
+    .option('--keep-created', 'keep the access tokens and join tokens that were made with it')
     .example('fnd tokens revoke ci', 'returns when no node accepts it')
-    .run(async (session, name: string) => {
-      await session.client.request('DELETE /fnd/v1/tokens/:name', { name })
-      await session.print({ revoked: name }, () => `revoked ${name}`)
-    })
+    .example('fnd tokens revoke laptop --keep-created', 'after you have replaced your own token')
+    .run(revokeToken)
+}
+
+async function revokeToken(
+  session: Session,
+  name: string,
+  { keepCreated }: { keepCreated?: true },
+): Promise<void> {
+  const { client } = session
+  // Without --json, a notice of the server lists the other tokens.
+  const items = session.isJson ? (await client.request('GET /fnd/v1/tokens')).items : []
+  const created = items.find(one => one.name === name)?.created
+  const query = { keep_created: keepCreated && 'true' }
+  await client.request('DELETE /fnd/v1/tokens/:name', { name, query })
+  const others = namesOfCreated(created).length > 0 && {
+    [keepCreated ? 'kept' : 'also_revoked']: created,
+  }
+  await session.print({ revoked: name, ...others }, () => `revoked ${name}`)
 }
 
 /** A plain number is as likely to mean days as seconds. */

@@ -110,7 +110,8 @@ export const commands = {
   tokens: () => fnd('tokens list'),
   createToken: (name: string, options: { role: string; app: string; ttl: string }) =>
     fnd('tokens create', [name], options),
-  revokeToken: (name: string) => fnd('tokens revoke', [name]),
+  revokeToken: (name: string, keepsCreated = false) =>
+    fnd('tokens revoke', [name], { 'keep-created': keepsCreated }),
   audit: (filter: Record<'actor' | 'app' | 'action', string | undefined>) =>
     fnd('audit', [], filter),
   deploy: (file: string, app: string | undefined) => fnd('deploy', [file], { app }),

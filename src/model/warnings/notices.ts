@@ -37,6 +37,8 @@ export const noticeCodes = [
   'snapshots-pending',
   'snapshots-taken',
   'subfolders-pending',
+  'tokens-kept',
+  'tokens-revoked',
   'volume-added',
   'volume-not-mounted',
   'volume-path-is-file',

@@ -62,6 +62,7 @@ const fieldVersions: Readonly<Record<Field, number>> = {
 const fieldNames: Partial<Record<Field, string>> = { emptyConfig: 'empty config values' }
 
 const commandNames: Partial<Record<Command['type'], string>> = {
+  'token.revoke': 'revoking the tokens that were made with a token (--keep-created keeps them)',
   batch: 'several changes in one step',
   'fn.deploy': 'function versions',
   'fn.traffic': 'function versions',

@@ -27,6 +27,7 @@ import { registries } from './kinds/registries.ts'
 import { rollouts } from './kinds/rollouts.ts'
 import { secrets } from './kinds/secrets.ts'
 import { secretsKey } from './kinds/secrets-key.ts'
+import { tokenCreators } from './kinds/token-creators.ts'
 import { tokens } from './kinds/tokens.ts'
 import { triggers } from './kinds/triggers.ts'
 import { untriedVersions } from './kinds/untried-versions.ts'
@@ -60,6 +61,7 @@ const kinds = [
   adminToken,
   secretsKey,
   joinTokens,
+  tokenCreators,
   comparison,
   lastBackup,
   rollouts,

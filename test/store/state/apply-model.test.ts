@@ -180,6 +180,7 @@ class Model {
       case 'token.create':
       case 'token.use':
       case 'token.delete':
+      case 'token.revoke':
       case 'audit.record':
       case 'bundle.upload':
       case 'deploy-lock.acquire':

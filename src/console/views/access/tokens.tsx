@@ -1,4 +1,5 @@
 import { useSignal } from '@preact/signals'
+import { namesOfCreated } from '../../../model/access.ts'
 import type { WireAccessToken } from '../../../wire/access.ts'
 import { commands } from '../../lib/commands.ts'
 import { href } from '../../lib/route.ts'
@@ -6,26 +7,55 @@ import { api, request } from '../../state/api.ts'
 import { useQuery } from '../../state/query.ts'
 import { identity } from '../../state/session.ts'
 import { Badge, Button, Command, Notice, State, Time } from '../../ui/basics.tsx'
-import { Action, ask, openDialog } from '../../ui/dialog.tsx'
+import { Action, openDialog } from '../../ui/dialog.tsx'
 import { Field } from '../../ui/fields.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, currentOffset, Pager, Table } from '../../ui/table.tsx'
 
 const size = 20
 
-function revoke({ name }: WireAccessToken): void {
-  const own = name === identity.value?.name ? ' You are signed in with it.' : ''
-  ask({
-    title: `Revoke ${name}?`,
-    verb: 'Revoke',
-    isDestructive: true,
-    text: `Every person and pipeline that uses this token loses access at once, for good.${own}`,
-    command: commands.revokeToken(name),
-    async run() {
-      await request('DELETE /fnd/v1/tokens/:name', { name })
-      return `Revoked ${name}`
-    },
-  })
+function Revoke({ token: { name, created } }: { token: WireAccessToken }) {
+  const keeps = useSignal(false)
+  const others = namesOfCreated(created)
+  const ended = keeps.value ? [name] : [name, ...others]
+  const own = ended.find(one => one === identity.value?.name)
+  const run = async () => {
+    const query = { keep_created: keeps.value ? 'true' : undefined }
+    await request('DELETE /fnd/v1/tokens/:name', { name, query })
+    return `Revoked ${ended.join(', ')}`
+  }
+  return (
+    <Action
+      title={`Revoke ${name}?`}
+      verb="Revoke"
+      isDestructive
+      command={commands.revokeToken(name, keeps.value)}
+      run={run}
+    >
+      <p>
+        Every person and pipeline that uses this token loses access at once, for good.
+        {own && ` You are signed in with ${own === name ? 'it' : own}.`}
+      </p>
+      {others.length > 0 && (
+        <div class="field">
+          <p>
+            These were made with it, and {keeps.value ? 'stay valid' : 'are revoked too'}:{' '}
+            {others.join(', ')}.
+          </p>
+          <label class="check">
+            <input
+              type="checkbox"
+              checked={keeps.value}
+              onChange={event => {
+                keeps.value = event.currentTarget.checked
+              }}
+            />
+            Keep the tokens that were made with it
+          </label>
+        </div>
+      )}
+    </Action>
+  )
 }
 
 const columns: Column<WireAccessToken>[] = [
@@ -53,7 +83,7 @@ const columns: Column<WireAccessToken>[] = [
     title: 'Actions',
     kind: 'actions',
     cell: one => (
-      <Button label={`Revoke ${one.name}`} onClick={() => revoke(one)}>
+      <Button label={`Revoke ${one.name}`} onClick={() => openDialog(<Revoke token={one} />)}>
         Revoke
       </Button>
     ),

@@ -9,6 +9,7 @@ import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'
 import type { Rows, Tx } from '../rows.ts'
+import { recordCreator } from './token-creators.ts'
 
 type Creation = is.Fields<typeof creationShape>
 const creationShape = {
@@ -93,6 +94,7 @@ function createJoinToken(tx: Tx, token: Creation): Applied {
   if (Number(valid?.n) >= joinTokensMax) return conflict('join-tokens-too-many')
   tx.run('DELETE FROM join_tokens WHERE expires_ms <= ?', createdMs)
   columns.replace(tx, { ...token, uses: 0 })
+  recordCreator(tx, 'join_tokens', token.id, token.createdBy)
   return done()
 }
 

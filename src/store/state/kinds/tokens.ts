@@ -8,6 +8,7 @@ import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'
 import { type Row, type Rows, type Tx, text } from '../rows.ts'
 import { adminIdPrefix, isAdminTokenValid } from './admin-token.ts'
+import { recordCreator } from './token-creators.ts'
 
 const rowShape = {
   /** Distinguishes it from a revoked token of the same name. */
@@ -97,6 +98,7 @@ function createToken(tx: Tx, token: Token): Applied {
     return conflict('tokens-too-many')
   }
   columns.insert(tx, { ...token, usedMs: 0 })
+  recordCreator(tx, 'tokens', id, token.createdBy)
   if (token.hosts) tx.run('INSERT INTO token_hosts VALUES (?, ?)', id, JSON.stringify(token.hosts))
   return changed
 }
