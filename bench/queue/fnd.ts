@@ -49,8 +49,11 @@ async function visit({ port }: BenchMember, fnId: string, visits: Visits): Promi
   return p99Ms
 }
 
+/** The clients send no token, so one app's share of these limits is an eighth. */
+export const roomyQueue = { FND_QUEUE_MAX_CALLS: '16000000', FND_QUEUE_MAX_BYTES: '32GiB' }
+
 export async function startFnd(members: number, roundTripMs = 0, program = binary) {
-  const cluster = await BenchCluster.start(members, {}, roundTripMs, program)
+  const cluster = await BenchCluster.start(members, roomyQueue, roundTripMs, program)
   const leader = await cluster.leader()
   const env = { FND_URL: leader.url, FND_TOKEN: leader.token }
   // The instances must outlast the turns of another side.

@@ -1,7 +1,9 @@
 /** Queued calls for web services with default settings: real gunicorn, and an event loop. */
+
 import { join } from 'node:path'
 import type { Figure } from '../figures.ts'
 import { BenchFnd, binary, type Deployed, median, table } from '../fnd.ts'
+import { roomyQueue } from './fnd.ts'
 
 const gunicornFiles = {
   Procfile: 'web: gunicorn tasks:app --threads 8\n',
@@ -28,7 +30,7 @@ require('http').createServer((request, response) => {
 })
 
 async function startService(files: Record<string, string>, flags: string[]) {
-  const fnd = await BenchFnd.start({})
+  const fnd = await BenchFnd.start(roomyQueue)
   const dir = join(fnd.dir, 'web')
   for (const [name, text] of Object.entries(files)) await Bun.write(join(dir, name), text)
   const deploy = Bun.$`${binary} deploy ${dir} --app bench --json ${flags}`.env(fnd.environment)

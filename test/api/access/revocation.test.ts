@@ -15,7 +15,7 @@ const create = async (name: string, by = server.root): Promise<string> =>
   (await server.ok('POST /fnd/v1/tokens', { name, role: 'admin' }, {}, by)).token
 const revoke = async (target: string) =>
   (await server.ok(`DELETE /fnd/v1/tokens/${target}`, undefined, { prefer: noticesPreference }))
-    .notices
+    ?.notices
 const statusesOf = (...tokens: string[]) =>
   Promise.all(tokens.map(async token => (await server.send(token, 'GET /fnd/v1/whoami')).status))
 
