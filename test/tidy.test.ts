@@ -69,6 +69,7 @@ const consoleHelpers = [
   'src/base/shell-word.ts',
   'src/cli/output/terminal-text.ts',
   'src/model/fn-noun.ts',
+  'src/model/created-tokens.ts',
   'src/model/deploys/record-text.ts',
   'src/model/deploys/rollout-text.ts',
   'src/model/deploys/version-changes.ts',

@@ -35,11 +35,3 @@ export const clusterVersionHeader = 'fnd-cluster-version'
 
 /** Marks the API's responses while the node has damaged rows, which lists leave out. */
 export const damageHeader = 'fnd-data-damaged'
-
-/** Names the tokens that were made with a token, for a message. */
-export function namesOfCreated(created?: {
-  readonly tokens: readonly string[]
-  readonly join_tokens: readonly string[]
-}): string[] {
-  return created ? [...created.tokens, ...created.join_tokens.map(id => `join token ${id}`)] : []
-}

@@ -9,7 +9,7 @@ import { decodeHead, digest } from './envelope.ts'
 
 export type StoredKeys = Pick<QueueReads, 'idempotencyKey' | 'request'>
 
-/** Who has sent a call over HTTP. */
+/** The caller of a call that came over HTTP. */
 export interface Sender {
   readonly source: Source
   /** The credentials that the function does not get, such as the name of a token. */
@@ -27,11 +27,20 @@ export interface KeyedCall {
 }
 
 /** Apps name their credentials freely, so any header counts whose name suggests who is calling. */
-const credentialName =
-  /auth|cookie|token|key|secret|sess|pass|cred|jwt|oidc|access|licen[cs]e|bearer|assertion|ticket|cert|user|login|account|tenant|customer|member|org|mail|identity|principal|subject|(?:client|app)[-_]?id|\b[su]id\b/
+const credentialName = new RegExp(
+  [
+    'auth|cookie|token|key|secret|sess|pass|cred|jwt|oidc|access|licen[cs]e|bearer|assertion',
+    'ticket|cert|user|login|account|tenant|customer|member|org|mail|identity|principal|subject',
+    '(?:client|app)[-_]?id|\\b[su]id\\b',
+  ].join('|'),
+)
 /** An honest retry may differ in these, and none of them says who is calling. */
-const varyingName =
-  /signature|hmac|timestamp|nonce|[cx]srf|user-agent|idempotency|(?:request|trace|delivery)[-_]?id|^fnd-(?:invoke-)?key$/
+const varyingName = new RegExp(
+  [
+    'signature|hmac|timestamp|nonce|[cx]srf|user-agent|idempotency',
+    '(?:request|trace|delivery)[-_]?id|^fnd-(?:invoke-)?key$',
+  ].join('|'),
+)
 
 /** Those of a call's header lines that hold credentials, in a fixed order. */
 export function credentialsIn(lines: string): string {

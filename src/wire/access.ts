@@ -26,7 +26,7 @@ const createdSchema = () =>
     { tokens: t.Array(t.String()), join_tokens: t.Array(t.String()) },
     {
       description:
-        'Only in the list: the names of the access tokens and the ids of the join tokens that were made with it, directly or not.',
+        'Only in the list, if there are any: the names of the access tokens and the ids of the join tokens that were made with it, directly or not.',
     },
   )
 export type WireCreatedTokens = Json<typeof createdSchema>

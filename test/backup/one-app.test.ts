@@ -117,7 +117,7 @@ test('an app goes back to the backup, and is never seen in between', async () =>
   expect(readdirSync(TMPDIR)).toEqual([])
 })
 
-test('replaced credentials stay, wherever they were set, unless the older value is asked for', async () => {
+test('replaced credentials stay, unless the older value is asked for', async () => {
   const [oldKey, newKey] = ['the-first-invoke-key', 'the-second-invoke-key']
   const setKey = async (key: string) =>
     fnd.api('PUT', `/v2/apps/${await fnd.appId('vault')}`, {

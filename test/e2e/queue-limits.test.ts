@@ -64,7 +64,7 @@ test('a refused call leaves no file and evicts no result', async () => {
   expect((await stateOf(fnd, call)).state).toBe('done')
 })
 
-test('visitors who fill their share keep out no route, token or schedule, and status warns', async () => {
+test('visitors who fill their share keep out no route or token, and status warns', async () => {
   await using fnd = await Fnd.start({ FND_QUEUE_MAX_CALLS: '32' })
   const settings = { async: true, paused: true, 'max-waiting': 4 }
   const { url, invokeUrl } = await fnd.deploy('f', hello, { settings })

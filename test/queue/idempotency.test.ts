@@ -62,7 +62,7 @@ test.each([
   expect([send(`${name}: 1`), send(`${name}: 2`)]).toEqual(['c1', 'c1'])
 })
 
-test('a visitor neither gets nor blocks the call of a token, and another token does not get it', () => {
+test('no other caller gets the call of a token, and no visitor blocks it', () => {
   const send = openQueue()
   const as = (identity: string) => send('accept: */*', { sender: { source: 'trusted', identity } })
   expect([send('accept: */*'), as('ci'), as('sam'), as('ci')]).toEqual([

@@ -17,6 +17,7 @@ import type {
   QueueResult,
 } from '../../src/store/queue/commands.ts'
 import { encodeEntry } from '../../src/store/queue/entry.ts'
+import { shareOf } from '../../src/store/queue/shares.ts'
 import type { Cluster } from './cluster.ts'
 import type { SimNode } from './node.ts'
 import type { Prng } from './prng.ts'
@@ -141,7 +142,7 @@ export class QueueLoad {
   #newCall(): NewCall {
     this.#count += 1
     const key = `k${this.#prng.below(this.#count)}`
-    return {
+    const call = {
       id: `c${this.#count}`,
       fnId: this.#prng.pick(fnIds) ?? 'f',
       dueMs: this.#prng.chance(0.2) ? this.#nowMs() + this.#prng.below(1000) : 0,
@@ -150,6 +151,9 @@ export class QueueLoad {
       request: { head: noBytes, body: noBytes },
       waitingMax: 1e6,
     }
+    // The order of a key holds only among visitors, or among the others.
+    const isVisitor = call.orderKey === '' ? this.#count % 2 === 0 : call.fnId === fnIds[0]
+    return { ...call, share: shareOf(isVisitor ? 'visitor' : 'trusted', 'app') }
   }
 
   // The leader.

@@ -2,7 +2,8 @@
 import { FndError } from '../../base/errors.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
-import { namesOfCreated, type Role, roles } from '../../model/access.ts'
+import { type Role, roles } from '../../model/access.ts'
+import { namesOfCreated } from '../../model/created-tokens.ts'
 import { hostAddresses } from '../../model/routing/hosts.ts'
 import { notice } from '../../model/warnings/notices.ts'
 import { tokenCreatorsSince } from '../../store/state/kinds/token-creators.ts'
@@ -50,11 +51,15 @@ export function tokensApi(deps: TokensApiDeps): RouteHandlers {
 }
 
 /** Looks up what was made with a token, by its id. Expired join tokens are listed nowhere. */
-function createdLookup({ state, clock }: TokensApiDeps): (id: string) => WireCreatedTokens {
+function createdLookup({
+  state,
+  clock,
+}: TokensApiDeps): (id: string) => WireCreatedTokens | undefined {
   const createdWith = state.createdTokens()
   const valid = new Set(state.joinTokens(clock.nowMs()).map(({ id }) => id))
   return id => {
     const created = createdWith(id)
+    if (created.length === 0) return undefined
     return {
       tokens: created.flatMap(({ table, name }) => (table === 'tokens' ? name : [])),
       join_tokens: created.flatMap(one => (valid.has(one.id) ? one.id : [])),

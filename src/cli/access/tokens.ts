@@ -1,5 +1,6 @@
 import { InvalidArgumentError, Option } from 'commander'
-import { namesOfCreated, roles } from '../../model/access.ts'
+import { roles } from '../../model/access.ts'
+import { namesOfCreated } from '../../model/created-tokens.ts'
 import type { WireAccessToken } from '../../wire/access.ts'
 import { joinValues, wholeSeconds } from '../flags/options.ts'
 import { formatTable } from '../output/table.ts'

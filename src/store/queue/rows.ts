@@ -86,7 +86,7 @@ export interface IdempotencyRow {
 /** What a share holds, or all shares of one source. */
 export interface Usage {
   readonly waiting: number
-  /** Of waiting and failed calls, which cannot be evicted. */
+  /** The size of its waiting and failed calls, which cannot be evicted. */
   readonly bytes: number
   readonly keys: number
   readonly done: number

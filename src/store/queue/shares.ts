@@ -23,7 +23,7 @@ import {
 } from './rows.ts'
 
 /**
- * Who chose to queue a call. `trusted` is a schedule, or a caller with a token or the invoke key.
+ * The kind of caller. `trusted` is a schedule, or a caller with a token or the invoke key.
  * `route` is any request to an `--async` route that asks for nothing more. `visitor` is the rest.
  */
 export type Source = 'trusted' | 'route' | 'visitor'
@@ -111,7 +111,7 @@ export class Shares {
     return this.#visitorCalls.get(fnId) ?? this.#rows.get(visitorCalls, fnId)?.waiting ?? 0
   }
 
-  /** The limit that keeps a share from taking one more call. `all` is the use of the whole queue. */
+  /** The limit that keeps one more call out of a share. `all` is the use of the whole queue. */
   limitFor(
     share: string,
     call: { readonly bytes: number; readonly hasKey: boolean },

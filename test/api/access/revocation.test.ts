@@ -36,7 +36,7 @@ test('the tokens and join tokens that a token has made end with it, and are list
   expect((await server.audit('action=token.revoke'))[0]?.summary).toContain('desktop, script')
 })
 
-test("kept tokens belong to their creator's creator, and not to a later token of that name", async () => {
+test("kept tokens go to their creator's creator, not to a later token of its name", async () => {
   const lead = await create('lead')
   const ci = await create('ci', await create('kim', lead))
   expect((await server.send(server.root, 'DELETE /fnd/v1/tokens/kim?keep_created=1')).status).toBe(

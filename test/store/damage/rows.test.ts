@@ -221,6 +221,29 @@ test('a damaged call is refused, and a recovery rebuilds the indexes without it'
   expect([...queue.callIds(), ...queue.functions()]).toEqual([])
 })
 
+test("a recovery rebuilds the visitors' share without a damaged call", async () => {
+  using dir = temporaryDir()
+  const visitors = (...ids: string[]) => ({
+    type: 'keep' as const,
+    atMs: 1,
+    limits: { ...limits, waitingMax: 16 },
+    calls: ids.map(id => aCall(id, { share: 'visitor:a', orderKey: 'k' })),
+  })
+  {
+    await using store = await openQueueing(dir.path)
+    await store.queue.propose(visitors('one', 'two'))
+  }
+  flip(dir.path, 'queue.mdb', 'body of one')
+  await recoverData(dir.path)
+  await using store = await openQueueing(dir.path)
+  const { queue } = store
+  expect((await queue.propose(visitors('three'))).result).toMatchObject({ ok: true })
+  expect((await queue.propose(visitors('four'))).result).toMatchObject({
+    reason: 'share-calls-full',
+  })
+  expect(queue.due('f', 9, 9).map(({ id }) => id)).toEqual(['two'])
+})
+
 test('a damaged Redis key neither vanishes nor hides another', async () => {
   using dir = temporaryDir()
   await fill(dir.path)

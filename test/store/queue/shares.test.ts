@@ -107,7 +107,7 @@ test("visitors do not use up a function's max-waiting for others", () => {
   expect(counts).toEqual([3, 3, 0])
 })
 
-test('failed calls keep their part of the share until they are dropped, and can be redriven', () => {
+test('failed calls count until they are dropped, and can be redriven', () => {
   const { add, fill, end, apply, limits, reads } = openQueue({ bytesMax: 800_000 })
   const request = inFile(20_000)
   const ids = fill(visitor, () => ({ request }))
@@ -190,7 +190,7 @@ test("other calls start before the backlog of a function's visitors", () => {
   ).toEqual(['c4', 'c5', 'c1'])
 })
 
-test("a visitor's call holds up only other visitors with its key, and never runs beside a call with it", () => {
+test("a visitor's key holds up only visitors, and its calls still run one at a time", () => {
   const { add, end, reads } = openQueue()
   const orderKey = 'customer'
   add(visitor, { orderKey, dueMs: 1000 })

@@ -1,5 +1,5 @@
 import { useSignal } from '@preact/signals'
-import { namesOfCreated } from '../../../model/access.ts'
+import { namesOfCreated } from '../../../model/created-tokens.ts'
 import type { WireAccessToken } from '../../../wire/access.ts'
 import { commands } from '../../lib/commands.ts'
 import { href } from '../../lib/route.ts'
