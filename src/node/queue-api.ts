@@ -40,7 +40,8 @@ export function queueApi(deps: QueueApiDeps) {
     contents,
     callers,
     tokens: guard,
-    callerOf: (request, route) => queuedCallerOf(deps.authorizer, request, route),
+    callerOf: (request, route) =>
+      config.isAuthOff ? 'fnd:local' : queuedCallerOf(deps.authorizer, request, route),
     isStatic: route => deps.specs.isStaticOnceFetched(route),
     sign: (text, createdMs) => cluster.secrets.fingerprint(text, createdMs),
     publicUrl: config.publicUrl,

@@ -45,10 +45,15 @@ const varyingName = new RegExp(
 /** Those of a call's header lines that hold credentials, in a fixed order. */
 export function credentialsIn(lines: string): string {
   const isCredential = (line: string) => {
-    const name = line.slice(0, line.indexOf(':')).replace(/^fn-http-h-/, '')
+    const name = line.slice(0, line.indexOf(':'))
     return credentialName.test(name) && !varyingName.test(name)
   }
-  return lines.split('\r\n').filter(isCredential).sort().join('\n')
+  return lines
+    .replace(/^fn-http-h-/gm, '')
+    .split('\r\n')
+    .filter(isCredential)
+    .sort()
+    .join('\n')
 }
 
 export function idempotencyOf(stored: StoredKeys, call: KeyedCall): Idempotency {
@@ -65,7 +70,10 @@ export function idempotencyOf(stored: StoredKeys, call: KeyedCall): Idempotency 
     if (row === undefined || row.share !== undefined) continue
     const head = stored.request(row.id)?.head
     const isSame = head === undefined || credentialsIn(decodeHead(head).lines) === credentials
-    return { key: plainKey, request: isSame ? request : withCredentials }
+    if (!isSame) return { key: plainKey, request: withCredentials }
+    // A visitor's call by id had no method or path then, and has those of a trigger now.
+    const byId = requestDigest({ ...call, lines: '' })
+    return { key: plainKey, request: row.request === byId ? byId : request }
   }
   if (share === undefined) return { key: digest(`${fnId} ${bare}`), request }
   // A visitor must not be able to use up the key that a caller with a token will need.

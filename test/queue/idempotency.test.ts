@@ -18,7 +18,9 @@ function openQueue() {
     const sender = { source: 'route', identity: '' } as const
     const keyed = { fnId: 'f', key: 'k', lines, request, sender, share: 'route:a', ...changes }
     const idempotency = stored ?? idempotencyOf(queue, keyed)
-    const calls = [aCall(`c${++count}`, { request, idempotency, share: keyed.share })]
+    const calls = [
+      aCall(`c${++count}`, { request: keyed.request, idempotency, share: keyed.share }),
+    ]
     const result = queue.apply({ type: 'keep', atMs: 0, limits, calls }).result as EnqueueResult
     return result.ok ? result.calls[0]?.id : result.reason
   }
@@ -86,6 +88,14 @@ test.each([
   expect(send('cookie: ada', { key, share })).toBe('c1')
   expect(send('cookie: ada', { key, share, sender })).toBe('c1')
   expect(send('cookie: bob', { key, share })).toBe('key-reused')
+})
+
+test('a call by id that a release stored is found, although it goes to a trigger now', () => {
+  const send = openQueue()
+  const old = { key: digest('f k'), request: digest(`undefined undefined ${digest(noBytes)}`) }
+  const request = { head: encodeHead('cookie: ada\r\n'), body: noBytes }
+  send('', { share: undefined, request }, old)
+  expect([send('cookie: ada'), send('cookie: bob')]).toEqual(['c1', 'key-reused'])
 })
 
 test('during a rolling upgrade, a key is stored as the last release looks for it', () => {
