@@ -1413,7 +1413,7 @@ export const mutations: readonly Mutation[] = [
     'UDP gets no label',
     ['udp'],
     'src/network/host-rules.ts',
-    '[isUdp, isIpv4, labelByAddress],',
+    "[isUdp, jump('label_datagram')],",
     '',
   ),
   singleEdit(

@@ -14,7 +14,11 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
   Docker: ['test/system/docker/stack.test.ts', 'test/system/docker/survivors.test.ts'],
   systemd: ['test/system/service/service.test.ts'],
   'the sandbox': ['test/system/functions/hostile.test.ts'],
-  'the firewall': ['test/system/network/apart.test.ts', 'test/system/network/udp.test.ts'],
+  'the firewall': [
+    'test/system/network/apart.test.ts',
+    'test/system/network/udp.test.ts',
+    'test/system/closed/host.test.ts',
+  ],
   volumes: [
     'test/system/docker/service-volumes.test.ts',
     'test/system/cluster/volume-failover.test.ts',
@@ -72,6 +76,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   model: ['upgrade/new-client', 'upgrade/next-version', 'compose/reference'],
   network: [
     'system/network/',
+    'system/closed/',
     'docker/direct-path',
     'docker/any-port',
     'compose/dns-server',
@@ -142,7 +147,7 @@ export const sandboxedFiles = new RegExp(
  * machine without a network.
  */
 export const ownNetworkFiles =
-  /^test\/system\/((tools|node|compose|console|clients)\/|windows\/client|recipes\/(?!domain))/
+  /^test\/system\/((tools|node|compose|console|clients|closed)\/|windows\/client|recipes\/(?!domain))/
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
 export const unbatchedFiles: readonly string[] = [

@@ -24,6 +24,9 @@ async function runSuite(command: readonly string[]): Promise<Outcome> {
   return { ...time, passed: 1 - failed, failed, output, summary: output.split('\n').at(-1) ?? '' }
 }
 
+/** The older suites have stand-ins on loopback, and second machines without certificates. */
+const withOpenDefaults = ['env', 'FND_ALLOW_HOST=all', 'FND_ALLOW_HTTP=1']
+
 function suite(title: string, command: readonly string[], sharing: Sharing = 'normal'): Job {
   const name = `shared/${title}`
   return { name, sharing, expected: timeOf(name), run: () => runSuite(command) }
@@ -32,7 +35,8 @@ function suite(title: string, command: readonly string[], sharing: Sharing = 'no
 /** A suite has one slot of the scheduler, so it runs one case at a time beside other servers. */
 function cases(folder: string, sharing: Sharing = 'normal'): Job {
   const flags = ['--cases', join(shared, folder), '--jobs', sharing === 'normal' ? '1' : '2']
-  return suite(folder, ['node', join(shared, 'cases/run.mjs'), binary, ...flags], sharing)
+  const env = folder === 'faults/closed' ? [] : withOpenDefaults
+  return suite(folder, [...env, 'node', join(shared, 'cases/run.mjs'), binary, ...flags], sharing)
 }
 
 /** Runs a folder's cases with a stand-in for the binary. The runner can only select, by name. */
@@ -46,7 +50,7 @@ export async function casesWith(
   const modules = await Promise.all(files.map(name => import(join(dir, name))))
   const names = modules.flatMap(module => Object.keys(module.default))
   const only = names.filter(name => !leftOut.includes(name)).map(name => `--only=${name}`)
-  const runner = ['node', join(shared, 'cases/run.mjs'), standIn]
+  const runner = [...withOpenDefaults, 'node', join(shared, 'cases/run.mjs'), standIn]
   return suite(folder, [...runner, '--cases', dir, '--jobs', '1', ...only])
 }
 

@@ -34,7 +34,13 @@ export function withAdminRequest<Deps extends AdminDeps>(
 }
 
 export function stampFrom(deps: AdminDeps, id = deps.ids.next()): Stamp {
-  return { id, nowMs: deps.clock.nowMs(), clusterVersion: deps.state.clusterVersion() }
+  const { clock, state, config } = deps
+  return {
+    id,
+    nowMs: clock.nowMs(),
+    clusterVersion: state.clusterVersion(),
+    allowHost: config.allowHost,
+  }
 }
 
 /** For a new function. One that already has secrets must get the id that they are bound to. */

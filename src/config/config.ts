@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path'
 import { isLoopback, parseListen } from '../base/parse/address.ts'
+import { hostTargets } from '../model/network/host-access.ts'
 import { isHostName } from '../model/routing/hosts.ts'
 import { type AdminConfig, type AdminFlags, readAdmin } from './admin.ts'
 import type { Retention } from './audit.ts'
@@ -38,6 +39,8 @@ export interface Config {
   readonly isAuthOff: boolean
   /** The node of `fnd dev` or `fnd run`, whose errors show a function's output to any caller. */
   readonly isDevelopment: boolean
+  /** The stored form of `--allow-host` for new apps; `''` for none. */
+  readonly allowHost: string
   /** `auto`: after repeated crashes. */
   readonly safeMode: (typeof safeModes)[number]
   /** The base URL in derived annotations; `''` means the scheme and Host of the request. */
@@ -179,6 +182,7 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
     dataDir,
     stateDir: userDir('state', env),
     isDevelopment: false,
+    allowHost: readAllowHost(read),
     isAuthOff,
     safeMode: readSafeMode(read),
     publicUrl,
@@ -203,6 +207,14 @@ export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   if (read.errors.length > 0) return { ok: false, errors: [...read.errors, ...unknown] }
   const warnings = [...unknown, ...ignoredVariables(env)]
   return { ok: true, config: Object.freeze({ ...config, warnings }) }
+}
+
+function readAllowHost(read: Reader): string {
+  const text = read.list('FND_ALLOW_HOST').join()
+  const stored = text && hostTargets.parse(text)
+  if (stored === undefined)
+    read.errors.push(`FND_ALLOW_HOST: "${text}" is not ${hostTargets.range}`)
+  return stored ?? ''
 }
 
 const safeModes = ['auto', 'on', 'off'] as const

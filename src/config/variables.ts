@@ -470,6 +470,9 @@ const functions = {
     exceeded:
       'the function gets `EMFILE`; if it prints that error or calls hang, its log names the limit',
   },
+  FND_ALLOW_HOST: {
+    help: 'what new apps may [reach of the host](../topics/isolation.md#reaching-the-host), such as `5432,metadata` or `all`',
+  },
   FND_SHARED_PATHS: {
     help: 'further files and directories of the host that every instance outside a container can read, separated by commas. See [Isolation](../topics/isolation.md#sharing-further-paths)',
   },

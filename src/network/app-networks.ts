@@ -12,12 +12,13 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import { whyNetworksAreClosed } from '../exec/docker/network/enter-network.ts'
 import { isNameOnNetworks } from '../exec/docker/network/network-names.ts'
 import type { FnSpec, StartSpec } from '../exec/driver.ts'
-import type { ContainerNetwork, InstanceNetwork } from '../exec/network.ts'
+import type { ContainerNetwork, InstanceNetwork, NetworkedProcess, Note } from '../exec/network.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
 import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { appNetworkOf } from '../model/network/app-network.ts'
+import { allowsMetadata } from '../model/network/host-access.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../model/network/private-ports.ts'
 import { tunnelPortsOf } from '../model/network/tunnel-ports.ts'
 import { groupIdOf } from '../model/services/group-names.ts'
@@ -26,6 +27,8 @@ import { isAnyPortInstance, type LazyPorts } from '../ports/lazy-ports.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { DirectPaths } from './direct/direct-paths.ts'
 import { Firewall, type FirewallDeps } from './firewall.ts'
+import { HostAccess, type HostAccessDeps } from './host/host-access.ts'
+import type { OnRefusal } from './host/refusals.ts'
 import { type HostSet, labelOf } from './host-rules.ts'
 import { type AppView, LocalApp, type LocalAppDeps } from './local-app.ts'
 import type { NamedPort, PortListener } from './named-ports.ts'
@@ -34,7 +37,7 @@ import { ServiceNames } from './service-names.ts'
 import { readSurroundings } from './surroundings.ts'
 import { hostResolver, TakenNames } from './taken-names.ts'
 
-export interface AppNetworksDeps extends FirewallDeps {
+export interface AppNetworksDeps extends FirewallDeps, HostAccessDeps {
   readonly cluster: ClusterParts
   readonly ports: LazyPorts
   /** Opens a free port of `host`, whose requests become calls of the service. */
@@ -49,14 +52,15 @@ export class AppNetworks implements Disposable {
   readonly firewall: Firewall
   readonly names: ServiceNames
   readonly direct: DirectPaths
+  readonly hostAccess: HostAccess
   readonly #deps: AppNetworksDeps
   /** The apps that have had an instance here, by id. */
   readonly #apps = new Map<string, LocalApp>()
   /**
-   * The isolated apps with private ports, by id. Each value is the holder of that app's port labels
-   * in the firewall table.
+   * The apps with private ports, by id. Each value is the holder of that app's ports in the firewall
+   * table.
    */
-  readonly #isolated = new Map<string, { allowFrom: readonly string[] }>()
+  readonly #withPorts = new Map<string, { allowFrom: readonly string[] }>()
   readonly #outdated = new Set<string>()
   #hosts = ''
   #hostsWatch: FSWatcher | undefined
@@ -67,6 +71,7 @@ export class AppNetworks implements Disposable {
     const { config, cluster, exec, log } = deps
     this.#deps = deps
     this.firewall = new Firewall(deps)
+    this.hostAccess = new HostAccess(deps)
     const taken = new TakenNames({
       dataDir: config.dataDir,
       clock: cluster.clock,
@@ -102,13 +107,21 @@ export class AppNetworks implements Disposable {
     if (isContainer && whyNetworksAreClosed(config.docker) !== undefined) return spec
     const mayHaveFirewall = this.firewall.mayExist()
     if (mayHaveFirewall) await this.names.settle(spec)
-    // The container of a function listens on no port, so it can be added once it has started.
-    const usesFirewall = () => spec.isService === true || this.names.servicesOf(spec.appId).size > 0
+    // The container of a function listens on no port, so it may need no rules for its start.
+    const usesFirewall = () =>
+      spec.isService === true ||
+      this.names.servicesOf(spec.appId).size > 0 ||
+      !allowsMetadata(this.hostAccess.allowedTo(spec.appId))
+    let noteOfContainer: Note | undefined
+    const onRefusal = this.hostAccess.reporterOf(spec, text => noteOfContainer?.(text))
     this.direct.expect(spec)
     const appNetwork: InstanceNetwork = {
       needsHolder: isContainer && (ports.hasPortsFor(spec) || (mayHaveFirewall && usesFirewall())),
-      addProcess: uid => this.#appOf(spec)?.addProcess(uid),
-      addContainer: network => this.#addContainer(spec, network),
+      addProcess: (uid, note) => this.#addProcess(spec, uid, note),
+      addContainer: network => this.#addContainer(spec, network, onRefusal),
+      reportTo: note => {
+        noteOfContainer = note
+      },
     }
     return { ...spec, appNetwork }
   }
@@ -141,14 +154,31 @@ export class AppNetworks implements Disposable {
     this.firewall[Symbol.dispose]()
   }
 
-  #addContainer(spec: StartSpec, network: ContainerNetwork | string): Disposable {
+  #addProcess(spec: StartSpec, uid: number, note: Note): NetworkedProcess | undefined {
+    const app = this.#appOf(spec)
+    this.firewall.table()?.assign(this.hostAccess, this.hostAccess.fndPorts())
+    using resources = new DisposableStack()
+    const process = resources.use(app?.addProcess(uid))
+    if (process === undefined) return undefined
+    resources.use(this.firewall.refusals?.watchProcess(uid, this.hostAccess.reporterOf(spec, note)))
+    const added = resources.move()
+    return { ...process, [Symbol.dispose]: () => added.dispose() }
+  }
+
+  #addContainer(
+    spec: StartSpec,
+    network: ContainerNetwork | string,
+    onRefusal: OnRefusal,
+  ): Disposable {
     if (typeof network === 'string') return this.firewall.addContainerGap('containers', network)
     using resources = new DisposableStack()
     resources.use(this.#deps.ports.addContainer(spec, network))
     try {
       const isServer = spec.purpose === 'instance' || spec.purpose === 'trial'
       const role = { fnId: spec.fnId, isServer, opensAnyPort: isAnyPortInstance(spec) }
-      const added = resources.use(this.#appOf(spec)?.addContainer(network, role))
+      const app = this.#appOf(spec)
+      const log = app && network.enter(() => this.firewall.refusals?.watchContainer(onRefusal))
+      const added = resources.use(app?.addContainer(network, role, resources.use(log)?.group))
       if (added?.whyNoNames) resources.use(this.firewall.addContainerGap('names', added.whyNoNames))
       else if (added !== undefined)
         resources.use(this.direct.addContainer(spec, network, added.names))
@@ -192,9 +222,18 @@ export class AppNetworks implements Disposable {
   }
 
   #viewOf(appId: string, appName: string): AppView {
-    const admitting = [...this.#isolated].filter(([, { allowFrom }]) => allowFrom.includes(appName))
+    const admitting = [...this.#withPorts].filter(([, { allowFrom }]) =>
+      allowFrom.includes(appName),
+    )
     const admittedBy = admitting.map(([id]) => id)
-    return { appName, admittedBy, names: this.names.namesOf(appId), hosts: this.#hosts }
+    const allowedHost = this.hostAccess.reachableBy(appId)
+    return {
+      appName,
+      admittedBy,
+      allowedHost,
+      names: this.names.namesOf(appId),
+      hosts: this.#hosts,
+    }
   }
 
   #listen(appId: string, { name, host, port, protocol }: NamedPort, clientId = ''): PortListener {
@@ -255,7 +294,7 @@ export class AppNetworks implements Disposable {
   #retryLater(): void {
     this.#cancelRetry ??= this.#deps.cluster.clock.after(retryMs, () => {
       this.#cancelRetry = undefined
-      this.#updateSoon([...this.#isolated.keys(), ...this.#apps.keys()])
+      this.#updateSoon([...this.#withPorts.keys(), ...this.#apps.keys()])
     })
   }
 
@@ -273,13 +312,10 @@ export class AppNetworks implements Disposable {
   #updateIsolation(appId: string): void {
     const { routes } = this.#deps.cluster.store
     const { isIsolated, allowFrom } = appNetworkOf(routes.appById(appId) ?? { annotations: {} })
-    const labels = [
-      ...(isIsolated ? this.#portLabelsOf(appId) : []),
-      ...this.#tunnelLabelsOf(appId),
-    ]
-    if (labels.length === 0 && !this.#isolated.has(appId)) return
-    const holder = this.#isolated.get(appId) ?? { allowFrom: [] }
-    this.#isolated.set(appId, holder)
+    const labels = [...this.#portElementsOf(appId, isIsolated), ...this.#tunnelLabelsOf(appId)]
+    if (labels.length === 0 && !this.#withPorts.has(appId)) return
+    const holder = this.#withPorts.get(appId) ?? { allowFrom: [] }
+    this.#withPorts.set(appId, holder)
     if (!Bun.deepEquals(holder.allowFrom, allowFrom)) this.#updateSoon(this.#apps.keys())
     holder.allowFrom = allowFrom
     try {
@@ -290,11 +326,11 @@ export class AppNetworks implements Disposable {
       throw cause
     }
     if (labels.length > 0) return
-    this.#isolated.delete(appId)
+    this.#withPorts.delete(appId)
     this.#updateSoon(this.#apps.keys())
   }
 
-  #portLabelsOf(appId: string): Element<HostSet>[] {
+  #portElementsOf(appId: string, isIsolated: boolean): Element<HostSet>[] {
     const services = this.#deps.cluster.store.routes
       .fnsOfApp(appId)
       .map(route => ({ name: route.fn.name, tcpPorts: tcpPortsOfRoute(route) }))
@@ -302,7 +338,11 @@ export class AppNetworks implements Disposable {
     return [...services, ...this.names.groupsOf(appId)]
       .flatMap(({ name, tcpPorts }) => tcpPorts.map(port => ({ fnName: name, port })))
       .map(name => privateAddressOf(appId, name))
-      .map(({ host, port }) => ({ set: 'port_labels', key: [host, port], value }))
+      .map(({ host, port }) => ({
+        set: isIsolated ? 'port_labels' : 'shared_ports',
+        key: [host, port],
+        value,
+      }))
   }
 
   /** The label of the app's instances closes these addresses to every other app. */

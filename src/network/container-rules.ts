@@ -16,6 +16,7 @@ import {
   fields,
   hasBits,
   isIn,
+  isNotIn,
   jump,
   lacksBits,
   type Rule,
@@ -25,6 +26,7 @@ import {
   targets,
 } from '../linux/nftables/rules.ts'
 import { publishedSource } from '../model/network/published-ports.ts'
+import { metadataChain, refusalSets, reportRules } from './host/metadata-rules.ts'
 import { loopbackFirstByte } from './name-address.ts'
 import {
   earlyOutput,
@@ -45,11 +47,15 @@ const containerSets = {
   ...nameSets,
   /** The app's containers on this node. */
   peers: { key: ['address'] },
+  ...refusalSets,
+  /** Has TCP and UDP if the app may reach the metadata service. */
+  metadata_access: { key: ['protocol'] },
 } as const
 
 export type ContainerSet = keyof typeof containerSets
 
 const { destination, destinationPort, source, sourcePort } = fields
+const checkMetadata = [isNotIn('metadata_access', fields.protocol), jump('check_metadata')]
 const newConnectionBit = 0x08
 const loopbackByte = Uint8Array.of(loopbackFirstByte)
 
@@ -98,10 +104,12 @@ export interface ContainerRules {
   readonly hasResolver: boolean
   /** The subnet of the other services' names, unless those are on loopback. */
   readonly siblings?: Subnet | undefined
+  /** Gets the packets that may not reach the metadata service. */
+  readonly logGroup?: number | undefined
 }
 
 export function containerTable(
-  { host, foreignTtl, hasResolver, siblings }: ContainerRules,
+  { host, foreignTtl, hasResolver, siblings, logGroup }: ContainerRules,
   redirect: Redirect,
 ): TableDefinition<ContainerSet> {
   const names = redirectRules(redirect)
@@ -127,7 +135,12 @@ export function containerTable(
   const chains: TableDefinition['chains'] = {
     ...names.chains,
     ...resolver.chains,
-    early_output: { hook: earlyOutput, rules: early },
+    early_output: {
+      hook: earlyOutput,
+      rules: [[isSyn, ...checkMetadata], [isUdp, ...checkMetadata], ...early],
+    },
+    check_metadata: metadataChain('refuse_metadata'),
+    refuse_metadata: { rules: [...reportRules(logGroup), ...refuse.rules] },
     late_output: { hook: lateOutput, rules: late },
     input: {
       hook: { number: nft.NF_INET_LOCAL_IN, priority: 0 },

@@ -10,6 +10,7 @@ import type { ExecParts } from '../exec/parts.ts'
 import { SyscallError } from '../linux/errors.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import type { FirewallGaps } from '../model/network/firewall-gaps.ts'
+import { Refusals } from './host/refusals.ts'
 import { defaultTtl } from './host-routes.ts'
 import { type HostSet, hostTable } from './host-rules.ts'
 import { LoopbackGuard } from './loopback-guard.ts'
@@ -32,6 +33,8 @@ export class Firewall implements Disposable {
   /** The TTL of a packet that the host has forwarded for a machine with the same default TTL. */
   readonly foreignTtl = defaultTtl() - 1
   readonly loopback = new LoopbackGuard()
+  /** Set together with the table. */
+  refusals: Refusals | undefined
   readonly #deps: FirewallDeps
   /** The table, or the reason why this host can have none. */
   #opened: OpenedTable<HostSet> | string | undefined
@@ -96,6 +99,7 @@ export class Firewall implements Disposable {
   [Symbol.dispose](): void {
     if (typeof this.#opened === 'object') this.#opened.table[Symbol.dispose]()
     this.#opened = 'fnd has stopped'
+    this.refusals?.[Symbol.dispose]()
     this.loopback[Symbol.dispose]()
   }
 
@@ -105,7 +109,9 @@ export class Firewall implements Disposable {
     }
     const name = `fnd-${randomBytes(4).toString('hex')}`
     try {
-      return openTable(redirect => hostTable(name, this.foreignTtl, redirect))
+      this.refusals ??= new Refusals()
+      const { logGroup } = this.refusals
+      return openTable(redirect => hostTable(name, this.foreignTtl, redirect, logGroup))
     } catch (cause) {
       return refusalOf(cause)
     }

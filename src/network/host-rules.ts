@@ -21,6 +21,20 @@ import {
   setTo,
   targets,
 } from '../linux/nftables/rules.ts'
+import {
+  accessChains,
+  accessSets,
+  checkAccess,
+  dropIfLeaving,
+  refuseOnArrival,
+} from './host/access-rules.ts'
+import {
+  inputRules,
+  labelBySocket,
+  rememberPeer,
+  socketChains,
+  socketSets,
+} from './host/socket-rules.ts'
 import { loopbackFirstByte } from './name-address.ts'
 import {
   earlyOutput,
@@ -38,6 +52,8 @@ import {
 
 const hostSets = {
   ...nameSets,
+  ...socketSets,
+  ...accessSets,
   /** The labels of the destinations that are closed to other apps. */
   address_labels: { key: ['address'], value: 'priority' },
   port_labels: { key: ['address', 'port'], value: 'priority' },
@@ -71,17 +87,19 @@ function interfaceBytes(name: string): Uint8Array {
 }
 
 const isLabelled = hasBits(label, wordBytes(labelBit))
+const isUnlabelled = hasBits(label, wordBytes(0), wordBytes(labelBit))
 const goesToBridge = equals(fields.outputInterfaceKind, interfaceBytes('bridge'))
 const labelByAddress = setFromMap(targets.priority, 'address_labels', destination)
 
 /**
  * A SYN from another app's process gets the TTL `foreignTtl`, which containers refuse. A container
- * cannot see the sender's uid.
+ * cannot see the sender's uid. `logGroup` gets the packets that may not reach the host.
  */
 export function hostTable(
   name: string,
   foreignTtl: number,
   redirect: Redirect,
+  logGroup?: number,
 ): TableDefinition<HostSet> {
   const names = redirectRules(redirect)
   const markAsForeign = [
@@ -92,19 +110,31 @@ export function hostTable(
   ]
   const chains: TableDefinition['chains'] = {
     ...names.chains,
+    ...socketChains,
+    ...accessChains(logGroup),
     early_output: {
       hook: earlyOutput,
       rules: [
         [isSyn, jump('label_connection')],
-        [isUdp, isIpv4, labelByAddress],
+        [isUdp, jump('label_datagram')],
         ...names.requests,
       ],
     },
     label_connection: {
       rules: [
+        labelBySocket,
         [isIpv4, labelByAddress],
         [isIpv4, isTcp, setFromMap(targets.priority, 'port_labels', destination, destinationPort)],
         [isIpv4, isIn('names', destination), isNotIn('process_access', uid, label), jump('refuse')],
+        [isUnlabelled, ...checkAccess],
+      ],
+    },
+    label_datagram: {
+      rules: [
+        labelBySocket,
+        [isIpv4, labelByAddress],
+        [isUnlabelled, ...checkAccess],
+        rememberPeer,
       ],
     },
     late_output: {
@@ -119,8 +149,13 @@ export function hostTable(
       rules: [
         [isIn('process_access', uid, label), accept],
         [isLabelled, jump('refuse')],
+        dropIfLeaving,
         ...(redirect === 'rewrite' ? [markAsForeign] : []),
       ],
+    },
+    input: {
+      hook: { number: nft.NF_INET_LOCAL_IN, priority: -5 },
+      rules: [refuseOnArrival, ...inputRules],
     },
     // With masquerading, a forwarded packet would reach the container from the host's address.
     forward: {

@@ -2,11 +2,15 @@
 import { rmSync } from 'node:fs'
 import { FndError } from '../base/errors.ts'
 import type { ContainerNetwork, NetworkedProcess } from '../exec/network.ts'
+import { IPPROTO_TCP, IPPROTO_UDP } from '../linux/constants.ts'
 import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
 import type { Table } from '../linux/nftables/table.ts'
+import { allowsMetadata, type HostTarget } from '../model/network/host-access.ts'
 import { ContainerNames, type ContainerRole } from './container-names.ts'
 import { type ContainerSet, containerTable } from './container-rules.ts'
+import { accessElements } from './host/access-rules.ts'
+import { socketElements } from './host/socket-rules.ts'
 import { routePublishedClients, sourceAddressFor } from './host-routes.ts'
 import { type HostSet, labelOf } from './host-rules.ts'
 import { updateContainerHosts, withNames, writeHostsFile } from './hosts-file.ts'
@@ -34,6 +38,7 @@ export interface AppView {
   readonly names: readonly ServiceName[]
   /** The ids of the isolated apps that admit this one. */
   readonly admittedBy: readonly string[]
+  readonly allowedHost: readonly HostTarget[]
   /** The text of the host's /etc/hosts. */
   readonly hosts: string
 }
@@ -83,6 +88,7 @@ export class LocalApp implements Disposable {
     this.#view = view
     this.failure = undefined
     for (const process of this.#processes) this.#attempt(() => this.#admit(process))
+    for (const container of this.#containers) this.#attempt(() => this.#admitContainer(container))
     this.#updateHostNames()
     for (const container of this.#containers) this.#updateContainerNames(container)
   }
@@ -106,19 +112,29 @@ export class LocalApp implements Disposable {
         const holder = resources.adopt({}, one => table.assign(one, []))
         table.assign(holder, [{ set: 'port_labels', key: ['127.0.0.1', port], value: this.#label }])
       },
+      addSocket: socket => {
+        using added = new DisposableStack()
+        const holder = added.adopt({}, one => table.assign(one, []))
+        table.assign(holder, socketElements(socket, this.#label))
+        return added.move()
+      },
       [Symbol.dispose]: () => resources.dispose(),
     }
   }
 
   /** Throws a system error. */
-  addContainer(network: ContainerNetwork, role: ContainerRole = {}): AddedContainer {
+  addContainer(
+    network: ContainerNetwork,
+    role: ContainerRole = {},
+    logGroup?: number,
+  ): AddedContainer {
     const { foreignTtl } = this.#deps
     const { address } = network
     const host = address && sourceAddressFor(address)
     if (host) network.enter(() => routePublishedClients(host))
     const hasResolver = role.opensAnyPort === true
     const names = new ContainerNames(network, role, this.#view.names, this.#deps.surroundings)
-    const rules = { host, foreignTtl, hasResolver, siblings: names.subnet }
+    const rules = { host, foreignTtl, hasResolver, siblings: names.subnet, logGroup }
     const { table, whyNoNames } = network.enter(() =>
       openTable(redirect => containerTable(rules, redirect)),
     )
@@ -137,6 +153,7 @@ export class LocalApp implements Disposable {
         { set: 'address_labels', key: [address], value: this.#label },
       ])
     }
+    this.#admitContainer(container)
     this.#updatePeers()
     this.#updateContainerNames(container)
     if (hasResolver && whyNoNames === undefined)
@@ -179,7 +196,16 @@ export class LocalApp implements Disposable {
     const access = [this.#label, ...portLabels].map(
       (label): Element<HostSet> => ({ set: 'process_access', key: [process.uid, label] }),
     )
-    table.assign(process, [...access, { set: 'instances', key: [process.uid] }])
+    const toHost = accessElements(process.uid, this.#view.allowedHost)
+    table.assign(process, [...access, ...toHost, { set: 'instances', key: [process.uid] }])
+  }
+
+  #admitContainer(container: LocalContainer): void {
+    const protocols = allowsMetadata(this.#view.allowedHost) ? [IPPROTO_TCP, IPPROTO_UDP] : []
+    container.table.assign(
+      container,
+      protocols.map(protocol => ({ set: 'metadata_access', key: [protocol] })),
+    )
   }
 
   #updatePeers(): void {

@@ -37,6 +37,7 @@ const { destination, destinationPort, source, sourcePort } = fields
 const [synFlag, ackFlag] = [0x02, 0x10]
 
 export const isIpv4 = equals(fields.family, Uint8Array.of(nft.NFPROTO_IPV4))
+export const isIpv6 = equals(fields.family, Uint8Array.of(nft.NFPROTO_IPV6))
 export const isTcp = equals(fields.protocol, Uint8Array.of(IPPROTO_TCP))
 export const isUdp = equals(fields.protocol, Uint8Array.of(IPPROTO_UDP))
 export const isSyn = [

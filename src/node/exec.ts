@@ -73,7 +73,7 @@ export interface ExecNodeDeps {
   readonly ports: Pick<LazyPorts, 'connect' | 'finishRequests'>
   readonly volumes: LazyVolumes
   /** This function and the next two are not called before the node has been built. */
-  readonly networks: () => Pick<AppNetworks, 'connect' | 'planNames'>
+  readonly networks: () => Pick<AppNetworks, 'connect' | 'planNames' | 'hostAccess'>
   readonly balancer: () => Balancer
   readonly lifecycle: () => Pick<NodeLifecycle, 'isStopping' | 'isUpgrading'>
   /** Settles once the node listens; undefined if it failed to. */
@@ -347,6 +347,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         return { servesHttp: false }
       const trialDeps = { starter, newId, memory, kept: keptTrials }
       const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
+      using _app = deps.networks().hostAccess.plan(app)
       using _names = deps.networks().planNames(app.id, siblings)
       return await (spec.volume ? volumes.tryOnCopy(spec, start) : start())
     },

@@ -10,7 +10,10 @@ import type { ExecParts } from '../exec/parts.ts'
 import { type Privileges, readPrivileges } from '../exec/process/namespaces/requirements.ts'
 import type { OpenAddresses } from '../health/addresses.ts'
 import type { Check } from '../health/checks.ts'
+import { appNetworkOf } from '../model/network/app-network.ts'
 import { describeAllGaps, type FirewallGaps } from '../model/network/firewall-gaps.ts'
+import { allowedHostOf } from '../model/network/host-access.ts'
+import type { App } from '../model/objects.ts'
 import type { DirectPathReport } from '../network/direct/direct-paths.ts'
 import type { LoopbackGap } from '../network/loopback-guard.ts'
 
@@ -60,10 +63,41 @@ export function firewallCheck(gaps: FirewallGaps): Check {
     return {
       name,
       status: 'ok',
-      note: 'instances and the private ports of isolated apps are closed to other apps',
+      note: "instances and the private ports of isolated apps are closed to other apps, and the host's loopback and metadata service to all apps without --allow-host",
     }
   }
   return { name, status: 'warn', note, hint: firewallHint(gaps) }
+}
+
+/** Lists the apps that have more access than a new one. An upgrade leaves every app so. */
+export function openAppChecks(apps: readonly App[]): Check[] {
+  const namesOf = (isListed: (app: App) => boolean) =>
+    apps
+      .filter(isListed)
+      .map(({ name }) => name)
+      .join(', ')
+  const unlimited = namesOf(app => allowedHostOf(app).includes('all'))
+  const limited = apps
+    .filter(app => allowedHostOf(app).length > 0 && !allowedHostOf(app).includes('all'))
+    .map(app => `${app.name} (${allowedHostOf(app).join()})`)
+    .join(', ')
+  const shared = namesOf(app => !appNetworkOf(app).isIsolated)
+  const checks: (Check | '')[] = [
+    unlimited && {
+      name: 'apps with --allow-host all',
+      status: 'warn',
+      note: `these reach all servers on the host's loopback, and the metadata service: ${unlimited}`,
+      hint: 'name what each needs, as in fnd apps update APP --allow-host 5432, or "" for nothing',
+    },
+    limited && { name: 'apps with --allow-host', status: 'ok', note: limited },
+    shared && {
+      name: 'apps that are not isolated',
+      status: 'warn',
+      note: `other apps' processes reach the private ports of these: ${shared}`,
+      hint: 'run fnd apps update APP --isolated, with --allow-from for each app that needs them',
+    },
+  ]
+  return checks.filter(check => check !== '')
 }
 
 function firewallHint({ node, containers }: FirewallGaps): string {
@@ -119,20 +153,17 @@ export function isolationChecks({ level, measures }: Isolation): Check[] {
       }
     }
     if (measure.name === 'cpu' && !measure.enforced) return { ...check, hint: cgroupHint('cpu') }
-    if (measure.name === 'network' && !measure.enforced) {
-      const optOut = 'set the annotation fnd.io/network to "none" on functions that need no network'
+    if (measure.name === 'network' && level === 'namespaces') {
+      const note = 'apps use the network of the host, within the limits of the firewall below'
+      return { ...check, status: 'ok', note }
+    }
+    if (measure.name === 'network') {
       return {
         ...check,
         note:
-          'apps use the network of the host and can reach whatever the host can, ' +
-          (level === 'namespaces'
-            ? 'unless they set fnd.io/network to "none"; the check "firewall between apps" ' +
-              'says whether they are closed to each other'
-            : 'and fnd.io/network "none" is not enforced at level process'),
-        hint:
-          level === 'namespaces'
-            ? `${optOut}, and restrict other outgoing connections with the host's firewall`
-            : `restrict them with a firewall, or enable level namespaces and ${optOut}`,
+          'apps use the network of the host and can reach whatever the host can, and ' +
+          'fnd.io/network "none" is not enforced at level process',
+        hint: 'enable level namespaces, or restrict them with a firewall',
       }
     }
     return check

@@ -11,7 +11,7 @@ import { LocalApp } from '../../src/network/local-app.ts'
 import { refusalOf } from '../../src/network/open-table.ts'
 import { temporaryDir } from '../store/sample.ts'
 
-const view = { appName: 'a', names: [], admittedBy: [], hosts: '' }
+const view = { appName: 'a', names: [], admittedBy: [], allowedHost: [], hosts: '' }
 const errorOf = (name: keyof typeof constants.errno) =>
   new SyscallError('nftables', -constants.errno[name])
 

@@ -5,6 +5,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Config } from '../../config/config.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
 import type { DeployMark } from '../../model/deploys/record.ts'
 import { storedHashesOf } from '../../model/images/stored-image.ts'
@@ -54,6 +55,7 @@ import { type Description, describeCommand, noDescription } from './summary.ts'
 import type { Rule } from './table.ts'
 
 export interface AdminRequestDeps extends Owners, Stored {
+  readonly config: Pick<Config, 'allowHost'>
   readonly state: State
   readonly auditor: Auditor
   readonly log: Logger
@@ -228,7 +230,7 @@ export class AdminRequest {
     const { state } = this.#deps
     const all = transitionsOf(this.#deps, command)
     if (this.has('admin')) return all
-    const what = all.map(whyAdminOnly).find(one => one !== undefined)
+    const what = all.map(one => whyAdminOnly(one, this.#deps.config.allowHost)).find(Boolean)
     if (what !== undefined) this.requireRole('admin', what)
     const fns = all.flatMap(one => one.fns)
     const reason = this.app && whyOutside(state, this.app, command, fns)

@@ -1,6 +1,7 @@
 /** Finds what a change would reach beyond the rights of a token that is not an admin's. */
 
 import { memoryQuotaSetting, quotaMbOf } from '../../model/memory-quota.ts'
+import { allowHostSetting } from '../../model/network/host-access.ts'
 import {
   allowedPortsSetting,
   allowsPort,
@@ -19,8 +20,11 @@ import { describeSteps } from './summary.ts'
 const { onSuccess, onFailure } = functionSettings.queue
 const bundlePrefix = 'bundle:'
 
-/** Why only an admin may make the change; undefined if others may. */
-export function whyAdminOnly(transition: Transition): string | undefined {
+/**
+ * Why only an admin may make the change; undefined if others may. `allowHost` is the default for
+ * new apps.
+ */
+export function whyAdminOnly(transition: Transition, allowHost: string): string | undefined {
   const { before, after } = transition
   const url = after?.app.syslogUrl ?? ''
   // fnd would write the app's output to any socket of the host, with its own privileges.
@@ -28,6 +32,12 @@ export function whyAdminOnly(transition: Transition): string | undefined {
   const allowed = after?.app.annotations[allowedPortsSetting]
   if (after !== undefined && allowed !== before?.app.annotations[allowedPortsSetting])
     return 'changing the ports that an app may publish'
+  const host = after?.app.annotations[allowHostSetting]
+  const granted = before
+    ? [before.app.annotations[allowHostSetting]]
+    : [undefined, JSON.stringify(allowHost)]
+  if (after !== undefined && !granted.includes(host))
+    return 'changing what an app may reach of the host'
   const port = whyPortNeedsAdmin(transition)
   if (port !== undefined) return port
   if (quotaMbOf(before?.app) === quotaMbOf(after?.app)) return undefined
@@ -59,6 +69,7 @@ export function withoutAdminSettings(command: Command): Command {
   const {
     [memoryQuotaSetting]: _quota,
     [allowedPortsSetting]: _ports,
+    [allowHostSetting]: _host,
     ...annotations
   } = command.patch.annotations
   return { ...command, patch: { ...command.patch, annotations } }

@@ -11,9 +11,11 @@ import type { AppInput, CommonInput, FnInput, TriggerInput } from '../../model/i
 import { parseSyslogUrl } from '../../model/logs/syslog-url.ts'
 import {
   appNetworkSince,
+  isolatedSetting,
   serviceNamesMarker,
   withoutMarker,
 } from '../../model/network/app-network.ts'
+import { allowHostSetting, allowHostSince } from '../../model/network/host-access.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { hostSetting, shareHostSetting } from '../../model/routing/hosts.ts'
 import { openInvokeSetting, withoutOpenInvoke } from '../../model/routing/open-invoke.ts'
@@ -50,6 +52,8 @@ export interface Stamp {
   readonly nowMs: number
   /** The command version that every member understands. */
   readonly clusterVersion?: number
+  /** The value of `FND_ALLOW_HOST`. */
+  readonly allowHost?: string
 }
 
 const { limits } = functionSettings
@@ -235,12 +239,36 @@ export function newApp(input: AppInput, stamp: Stamp): App {
     id: stamp.id,
     name,
     config: { ...configFrom(input.config), ...emptyFrom(input) },
-    annotations: withMarker(validateAnnotations('app', input, {}, true), stamp),
+    annotations: newAppAnnotations(input, stamp),
     syslogUrl,
     shape,
     createdMs: stamp.nowMs,
     updatedMs: stamp.nowMs,
   }
+}
+
+/** The settings that a new app gets unless its request has them, if only with an empty value. */
+export const defaultedSettings: readonly string[] = [isolatedSetting, allowHostSetting]
+
+function newAppAnnotations(input: AppInput, stamp: Stamp): Annotations {
+  const asked = input.annotations ?? {}
+  const given = Object.entries(asked).filter(
+    ([key, value]) => value !== '' || !defaultedSettings.includes(key),
+  )
+  const own = validateAnnotations('app', { annotations: Object.fromEntries(given) }, {}, true)
+  if (restoringSetting in own) return own
+  const { allowHost = '', clusterVersion = 0 } = stamp
+  // Before that version, every app reaches the host, and the migration then writes so.
+  const hasAllowHost = allowHost !== '' && clusterVersion >= allowHostSince
+  return withMarker(
+    {
+      ...(!(isolatedSetting in asked) && { [isolatedSetting]: 'true' }),
+      ...(hasAllowHost &&
+        !(allowHostSetting in asked) && { [allowHostSetting]: JSON.stringify(allowHost) }),
+      ...own,
+    },
+    stamp,
+  )
 }
 
 /** An app that is being restored is not new: it gets the marker only if its backup has that. */

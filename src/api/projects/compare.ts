@@ -8,6 +8,7 @@ import {
   isolatedSetting,
   serviceNamesMarker,
 } from '../../model/network/app-network.ts'
+import { allowedHostOf, allowHostSetting } from '../../model/network/host-access.ts'
 import { allowedPortsSetting, publishSetting } from '../../model/network/published-ports.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
@@ -68,6 +69,7 @@ export function differences(old: Stored, wanted: Stored): string[] {
 const unlistedKeys = [
   isolatedSetting,
   allowFromSetting,
+  allowHostSetting,
   publishSetting,
   serviceNamesMarker,
   needsNodeMarker,
@@ -79,10 +81,16 @@ function networkDifferences(old: Stored, wanted: Stored): string[] {
   const textsOf = ({ annotations = {} }: Stored) => {
     const { isIsolated, allowFrom } = appNetworkOf({ annotations })
     const publish: string = JSON.parse(annotations[publishSetting] ?? '"none"')
-    return { isolated: String(isIsolated), allow_from: allowFrom.join() || 'none', publish }
+    const host = allowedHostOf({ annotations }).join() || 'none'
+    return {
+      isolated: String(isIsolated),
+      allow_from: allowFrom.join() || 'none',
+      'allow-host': host,
+      publish,
+    }
   }
   const [before, after] = [textsOf(old), textsOf(wanted)]
-  return (['isolated', 'allow_from', 'publish'] as const)
+  return (['isolated', 'allow_from', 'allow-host', 'publish'] as const)
     .filter(key => before[key] !== after[key])
     .map(key => `${key} ${before[key]} -> ${after[key]}`)
 }
@@ -128,6 +136,7 @@ const unprunable = [
   stoppedSetting,
   memoryQuotaSetting,
   allowedPortsSetting,
+  allowHostSetting,
   isolatedSetting,
   serviceNamesMarker,
 ]

@@ -41,6 +41,7 @@ import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
 import {
   appPatch,
   checkAddress,
+  defaultedSettings,
   fnPatch,
   newApp,
   newFn,
@@ -177,7 +178,7 @@ export class Plan {
       )
     }
     if (old === undefined) {
-      const annotations = withoutEmpty(input.annotations)
+      const annotations = withoutEmpty(input.annotations, defaultedSettings)
       const app = newApp({ ...input, annotations }, stampFrom(this.#deps, this.#known.ids?.appId))
       this.#writes.push({ type: 'app.create', app })
       this.#recordChange('create', [])
@@ -469,9 +470,13 @@ export function blameFn({ is_single }: ProjectInput, name: string, error: unknow
   return new FndError(code, { field, fn, message, failure, ...(retryAfterS && { retryAfterS }) })
 }
 
-/** An empty value removes an annotation, and a new object has none to remove. */
-function withoutEmpty(annotations: object | null | undefined): Record<string, unknown> {
-  return Object.fromEntries(Object.entries(annotations ?? {}).filter(([, value]) => value !== ''))
+/** An empty value removes an annotation, and a new object has none to remove but its defaults. */
+function withoutEmpty(
+  annotations: object | null | undefined,
+  kept: readonly string[] = [],
+): Record<string, unknown> {
+  const entries = Object.entries(annotations ?? {})
+  return Object.fromEntries(entries.filter(([key, value]) => value !== '' || kept.includes(key)))
 }
 
 function byName(a: Trigger, b: Trigger): number {

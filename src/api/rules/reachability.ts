@@ -2,7 +2,7 @@
 
 import { appNetworkOf } from '../../model/network/app-network.ts'
 import { describeGaps } from '../../model/network/firewall-gaps.ts'
-import { opensAnyPort, tcpPortsOf } from '../../model/network/private-ports.ts'
+import { hasPrivatePorts, opensAnyPort, tcpPortsOf } from '../../model/network/private-ports.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { canBePrimary } from '../../model/services/group-names.ts'
 import { serviceNameOf } from '../../model/services/names.ts'
@@ -22,18 +22,25 @@ export async function reviewNetwork(
 ): Promise<Notice[]> {
   const isIsolated = (state: AppState | undefined) => state && appNetworkOf(state.app).isIsolated
   const written = fns.filter(isWritten).map(change => change.after.wanted)
-  const isRelevant = written.length > 0 || (isIsolated(after) && !isIsolated(before))
-  return after && isRelevant ? networkNotices(after, written, facts, survey) : []
+  const isAsked = before !== undefined && !isIsolated(before) && isIsolated(after) === true
+  const isRelevant = written.length > 0 || isAsked
+  return after && isRelevant ? networkNotices(after, written, facts, survey, isAsked) : []
 }
 
-/** The warnings are about the whole app, and the other notices about the `written` functions. */
+/**
+ * The warnings are about the whole app, and the other notices about the `written` functions.
+ * Every new app is isolated, so that is worth a warning only if it `isAsked` for, or closes a port.
+ */
 export async function networkNotices(
   { app, fns }: AppState,
   written: readonly Fn[],
   facts: Facts,
   survey: NetworkSurvey,
+  isAsked = false,
 ): Promise<Notice[]> {
   const { isIsolated, prefersServiceNames } = appNetworkOf(app)
+  const needsIsolation =
+    isIsolated && (isAsked || fns.values().some(({ wanted }) => hasPrivatePorts(wanted)))
   const named = (fn: Fn) => {
     const name =
       serviceOf(facts, fn)?.processes.web === undefined ? undefined : serviceNameOf(fn.name)
@@ -41,13 +48,13 @@ export async function networkNotices(
   }
   const checked = prefersServiceNames ? written : Array.from(fns.values(), ({ wanted }) => wanted)
   const names = checked.flatMap(named).map(({ name }) => name)
-  if (!isIsolated && names.length === 0) return []
+  if (!needsIsolation && names.length === 0) return []
   const usesAnyPort = fns.values().some(({ wanted }) => opensAnyPort(wanted))
   const nodes = await survey({ names, isThorough: !prefersServiceNames, usesAnyPort })
   const isKeptByHost = (name: string) =>
     !prefersServiceNames && nodes.some(({ taken }) => taken.includes(name))
   return [
-    ...(isIsolated ? isolationWarnings(app, nodes) : []),
+    ...(needsIsolation ? isolationWarnings(app, nodes) : []),
     ...(usesAnyPort ? anyPortWarnings(app, nodes) : []),
     ...names.flatMap(name => clashNotices(app, name, nodes)),
     ...written

@@ -1,6 +1,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { networkAnnotations } from '../../model/network/app-network.ts'
+import { allowHostSetting } from '../../model/network/host-access.ts'
 import { allowedPortsSetting } from '../../model/network/published-ports.ts'
 import type { BodyOf } from '../../wire/client.ts'
 import type { WireNetworkGap, WireTrigger } from '../../wire/objects.ts'
@@ -21,7 +22,13 @@ import {
   withDomainColumn,
 } from './domains.ts'
 import { describeKeys, describeSecrets, exportAdvice } from './losses.ts'
-import { allowFromFlag, networkFields, networkOf, readNetworkGaps } from './network.ts'
+import {
+  allowFromFlag,
+  allowHostFlag,
+  networkFields,
+  networkOf,
+  readNetworkGaps,
+} from './network.ts'
 import { allowPortsFlag, type PublishedService, publishedFields, publishedOf } from './published.ts'
 
 interface AppOptions {
@@ -32,6 +39,7 @@ interface AppOptions {
   readonly isolated?: boolean
   readonly allowFrom?: readonly string[]
   readonly allowPorts?: string
+  readonly allowHost?: string
 }
 
 export function addApps(program: CliCommand): void {
@@ -118,12 +126,8 @@ function addCreate(apps: CliCommand): void {
     .example('fnd apps create shop --config REGION=eu', 'with an environment variable')
     .run(async (session, name: string, options: AppOptions) => {
       // A new app has no setting to remove.
-      const { isolated, allowFrom, ...others } = options
-      const given = {
-        ...others,
-        ...(isolated && { isolated }),
-        ...(allowFrom?.length && { allowFrom }),
-      }
+      const { allowFrom, ...others } = options
+      const given = { ...others, ...(allowFrom?.length && { allowFrom }) }
       const body = { name, ...appFieldsFrom(given) }
       const app = await session.client.request('POST /v2/apps', { body })
       await session.print(app, () => `created app ${app.name}`)
@@ -138,7 +142,8 @@ function addUpdate(apps: CliCommand): void {
     .argument('<app>', 'app name')
     .example('fnd apps update shop --config REGION=', 'remove a variable')
     .example('fnd apps update shop --memory-quota 2g', 'limit its memory on each node')
-    .example('fnd apps update db --isolated --allow-from shop', 'admit only shop')
+    .example('fnd apps update db --allow-from shop', 'admit shop to its private ports')
+    .example('fnd apps update shop --allow-host 5432', "let it reach the host's PostgreSQL")
     .run(async (session, name: string, options: AppOptions) => {
       const old = await requireApp(session.client, name)
       const app = await changeAndWait(session, 'PUT /v2/apps/:app_id', {
@@ -207,7 +212,7 @@ function withAppOptions(command: CliCommand): CliCommand {
       'memory for its instances and processes on each node; "" for no limit; admins only',
       quotaFlag,
     )
-    .option('--isolated', 'close its private ports to other apps')
+    .option('--isolated', 'close its private ports to other apps; the default for a new app')
     .option('--no-isolated', "open its private ports to other apps' processes")
     .option(
       '--allow-from <app>',
@@ -219,14 +224,20 @@ function withAppOptions(command: CliCommand): CliCommand {
       'ports that its deployers may publish, such as 2200-2299; repeatable; replaces the list; "" for none; admins only',
       allowPortsFlag,
     )
+    .option(
+      '--allow-host <targets>',
+      'what it may reach of the host: ports on loopback, metadata, or all; repeatable; replaces the list; "" for none; admins only',
+      allowHostFlag,
+    )
 }
 
 function appFieldsFrom(options: AppOptions): BodyOf<'PUT /v2/apps/:app_id'> {
-  const { annotation, memoryQuota, isolated, allowFrom, allowPorts } = options
+  const { annotation, memoryQuota, isolated, allowFrom, allowPorts, allowHost } = options
   const annotations = {
     ...annotation,
     ...(memoryQuota !== undefined && { [memoryQuotaSetting]: memoryQuota }),
     ...(allowPorts !== undefined && { [allowedPortsSetting]: allowPorts }),
+    ...(allowHost !== undefined && { [allowHostSetting]: allowHost }),
     ...networkAnnotations(isolated, allowFrom),
   }
   return {

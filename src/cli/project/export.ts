@@ -107,7 +107,7 @@ async function exportApp(session: Session, app: WireApp, dir: string): Promise<W
   const { name, syslog_url, shape } = app
   const {
     [memoryQuotaSetting]: quotaMb,
-    [isolatedSetting]: isolated,
+    [isolatedSetting]: isolated = false,
     [allowFromSetting]: allow_from,
     [stageKey]: _stage,
     ...annotations

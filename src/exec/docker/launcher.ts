@@ -223,6 +223,7 @@ export class ContainerLauncher {
     const survivor = await this.survivors.take(label, policyOf(spec, spec.purpose).mayOverlap)
     if (survivor === undefined) return undefined
     const { container, network } = survivor
+    reportRefusals(spec, container)
     const weight = this.#weightOf(plan)
     // `close` may run during the wait below, and takes the container's stop timeout from its spec.
     this.#specs.set(container, spec)
@@ -281,6 +282,7 @@ export class ContainerLauncher {
       const { alwaysStopsGracefully } = policyOf(spec, spec.purpose)
       const own = { instanceId, id, output, stdout, service, alwaysStopsGracefully }
       container = new Container({ engine, ...own })
+      reportRefusals(spec, container)
       this.#specs.set(container, spec)
       this.#containers.set(containerId, container)
       void container.removed.then(() => this.#forget(containerId, network, weight))
@@ -444,6 +446,10 @@ export class ContainerLauncher {
     assert(spec !== undefined, 'a tracked container has a spec')
     return failureGraceMsOf(spec, spec.purpose)
   }
+}
+
+function reportRefusals({ appNetwork }: StartSpec, { streams }: Container): void {
+  appNetwork?.reportTo(text => void streams.deliver('stderr', Buffer.from(`fnd: ${text}\n`)))
 }
 
 function needsHolder({ listenInside, appNetwork }: StartSpec): boolean {

@@ -56,7 +56,7 @@ import {
 import { type OldRoot, openTemplate, openTree, type SandboxOptions } from './namespaces/root.ts'
 import type { SharedPath, SharedPaths } from './namespaces/shared-paths.ts'
 import { addSeccomp } from './seccomp.ts'
-import { addBindWatch } from './sockets/binds.ts'
+import { addBindWatch } from './sockets/socket-calls.ts'
 import type { UidRange } from './uids.ts'
 
 export const sandboxNodeDir = '/.fnd/node'
@@ -107,7 +107,7 @@ export interface ChildSpec {
   /** Open `cgroup.procs` files that the child joins first. */
   readonly cgroupFds: readonly number[]
   readonly limits: ChildLimits
-  /** The socket over which the child sends the descriptor of its `BindWatch`; -1 for none. */
+  /** The socket over which the child sends the descriptor of its `SocketCalls`; -1 for none. */
   readonly bindsFd: number
   /** The processes of a shell command may connect to each other's ports. */
   readonly isShell?: boolean

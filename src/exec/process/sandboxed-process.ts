@@ -41,6 +41,7 @@ import {
 } from './proc.ts'
 import { type Owner, openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
 import type { BindWatch } from './sockets/binds.ts'
+import type { ProcessSockets } from './sockets/process-sockets.ts'
 import { spawnProcess } from './spawn.ts'
 
 /** How long draining a dead process's output may delay its release. */
@@ -69,7 +70,8 @@ export class SandboxedProcess implements MeasuredProcess {
   readonly #uid: number
   readonly #socketsDir: string | undefined
   readonly #descriptors = new Set<number>()
-  readonly #binds: BindWatch | undefined
+  readonly #sockets: ProcessSockets | undefined
+  readonly #note = (text: string): void => this.child.note(text)
   #network: NetworkedProcess | undefined
   #stdinFd: number
   readonly #initPid: number | undefined
@@ -101,7 +103,7 @@ export class SandboxedProcess implements MeasuredProcess {
     try {
       if (this.#socketsDir !== undefined) mkdirSync(this.#socketsDir, { mode: 0o700 })
       if (spec.memoryBytesMax !== undefined) this.limitMemory(spec.memoryBytesMax)
-      this.#network = spec.owner?.appNetwork?.addProcess(this.#uid)
+      this.#network = spec.owner?.appNetwork?.addProcess(this.#uid, this.#note)
       const resources = { uid: this.#uid, listener: this.listener, network: this.#network }
       const spawn = (procsFiles: readonly string[]) =>
         spawnProcess(host, spec, { ...resources, procsFiles })
@@ -110,7 +112,7 @@ export class SandboxedProcess implements MeasuredProcess {
       this.tickets = spawned.tickets
       this.#stdinFd = spawned.stdinFd
       this.#initPid = spawned.initPid
-      this.#binds = spawned.binds
+      this.#sockets = spawned.sockets
     } catch (cause) {
       void this.#releaseHost()
       throw cause
@@ -214,7 +216,7 @@ export class SandboxedProcess implements MeasuredProcess {
       enforcedBy: pids.enforcedBy,
       openFilesMax: openFilesMaxOn(this.#host, files),
     }
-    const watch = new LimitWatch(limits, pidsWatches, text => this.child.note(text))
+    const watch = new LimitWatch(limits, pidsWatches, this.#note)
     this.#limitWatch = watch
     this.child.onStderr = chunk => watch.onStderr(chunk)
   }
@@ -301,7 +303,8 @@ export class SandboxedProcess implements MeasuredProcess {
 
   /** Gives a spare its code, and the network of its app. */
   attach(fnDir: string, owner: Owner): void {
-    this.#network = owner.appNetwork?.addProcess(this.#uid)
+    this.#network = owner.appNetwork?.addProcess(this.#uid, this.#note)
+    if (this.#network !== undefined) this.#sockets?.connect(this.#network)
     this.#host.sandbox.attach(this.child.pid, fnDir, this.#network?.hostsFile)
   }
 
@@ -312,12 +315,12 @@ export class SandboxedProcess implements MeasuredProcess {
 
   /** The port on which the process listens, once it does. */
   port(): number | undefined {
-    return this.#binds?.ports.find(one => this.#binds?.isListening(this.child.pid, one))
+    return this.binds?.ports.find(one => this.binds?.isListening(this.child.pid, one))
   }
 
   /** Undefined if the ports of the process are not remapped. */
   get binds(): BindWatch | undefined {
-    return this.#binds
+    return this.#sockets?.binds
   }
 
   /** Keeps a descriptor open until the process is released. */
@@ -423,7 +426,7 @@ export class SandboxedProcess implements MeasuredProcess {
         this.#stdinFd = -1
         for (const fd of this.#descriptors) closeSync(fd)
       },
-      () => this.#binds?.close(),
+      () => this.#sockets?.close(),
       () => this.#releaseHost(),
     ])
   }

@@ -81,8 +81,8 @@ const numberAt = 0
 const archAt = 4
 const firstArgumentAt = 16
 const thirdArgumentAt = 32
-/** Sizes of `sockaddr_in` and `sockaddr_in6`. */
-const networkAddressBytes = [16, 28] as const
+/** Sizes of `sockaddr_in`, `sockaddr_in6` and `sockaddr_storage`. */
+const networkAddressBytes = [16, 28, 128] as const
 
 type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, k: number]
 
@@ -122,28 +122,27 @@ function encode(instructions: readonly Instruction[]): Buffer {
 
 function bindFilter(hasConnects: boolean): Instruction[] {
   const [bind, connect] = [numberOf('bind'), numberOf('connect')]
-  const [v4, v6] = networkAddressBytes
+  const [v4, v6, storage] = networkAddressBytes
   return [
     [load, 0, 0, archAt],
-    [jumpEqual, 0, 7, auditArch],
+    [jumpEqual, 0, 9, auditArch],
     [load, 0, 0, numberAt],
+    [jumpEqual, 6, 0, numberOf('listen')],
     [jumpEqual, 1, 0, hasConnects ? connect : bind],
-    [jumpEqual, 0, 4, bind],
+    [jumpEqual, 0, 5, bind],
     [load, 0, 0, thirdArgumentAt],
-    [jumpEqual, 1, 0, v4],
-    [jumpEqual, 0, 1, v6],
+    [jumpEqual, 2, 0, v4],
+    [jumpEqual, 1, 0, v6],
+    [jumpEqual, 0, 1, storage],
     [returnValue, 0, 0, SECCOMP_RET_USER_NOTIF],
     [returnValue, 0, 0, SECCOMP_RET_ALLOW],
   ]
 }
 
-/** Gives the child a seccomp listener, which is notified of `bind`, and perhaps of `connect`. */
+/** Gives the child a seccomp listener, for `bind` and `listen`, and perhaps for `connect`. */
 export function addBindFilter(script: Script, hasConnects: boolean): void {
-  add(script, bindFilter(hasConnects), SECCOMP_FILTER_FLAG_NEW_LISTENER)
-}
-
-export function isConnect(syscallNumber: number): boolean {
-  return syscallNumber === numberOf('connect')
+  const flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_SPEC_ALLOW
+  add(script, bindFilter(hasConnects), flags)
 }
 
 /** Must follow `no_new_privs`, and every system call of the script that the filter refuses. */

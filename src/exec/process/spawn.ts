@@ -10,7 +10,8 @@ import { pidsLimitOn, uidProcessesMaxOn } from './pids-limit.ts'
 import { killAll } from './proc.ts'
 import { openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
 import type { ChildLimits } from './sandbox.ts'
-import { BindWatch, openChannel, receiveWatch } from './sockets/binds.ts'
+import { ProcessSockets } from './sockets/process-sockets.ts'
+import { openChannel, receiveWatch } from './sockets/socket-calls.ts'
 
 /** What the host has set aside for one process. */
 export interface SpawnResources {
@@ -28,7 +29,7 @@ export interface SpawnedProcess {
   /** fnd's end of the runtime's stdin or of the lifeline; -1 for none. */
   readonly stdinFd: number
   readonly tickets: Tickets | undefined
-  readonly binds: BindWatch | undefined
+  readonly sockets: ProcessSockets | undefined
 }
 
 /** Throws a system error, and then leaves no process and no descriptor. */
@@ -45,8 +46,11 @@ export function spawnProcess(
   }
   let kept: readonly number[] = []
   let pids: readonly number[] = []
-  let binds: BindWatch | undefined
-  const channel = spec.mayListen === true ? openChannel() : undefined
+  let sockets: ProcessSockets | undefined
+  // A spare gets its network later, when it is too late for a seccomp filter.
+  const isSpareInSandbox = spec.owner === undefined && sandbox.level === 'namespaces'
+  const isWatched = spec.mayListen === true || network !== undefined || isSpareInSandbox
+  const channel = isWatched ? openChannel() : undefined
   if (channel !== undefined) opened.push(channel.ownFd, channel.childFd)
   try {
     const hasTerminal = spec.stdio?.terminalPath !== undefined
@@ -82,15 +86,15 @@ export function spawnProcess(
     })
     pids = initPid === undefined ? [pid] : [pid, initPid]
     const watchFd = channel === undefined ? undefined : receiveWatch(channel.ownFd)
-    if (watchFd !== undefined) binds = new BindWatch(watchFd, spec.env, spec.freePort)
-    if (binds !== undefined) binds.onNewPort = network?.addPort
+    if (watchFd !== undefined) sockets = new ProcessSockets(watchFd, spec)
+    if (network !== undefined) sockets?.connect(network)
     const child = new Child(pid, { stdout: stdout.readFd, stderr: stderr.readFd }, reaper)
     kept = [stdout.readFd, stderr.readFd, pipe.writeFd]
-    return { child, initPid, stdinFd: pipe.writeFd, tickets: shared?.tickets, binds }
+    return { child, initPid, stdinFd: pipe.writeFd, tickets: shared?.tickets, sockets }
   } catch (cause) {
     killAll(pids)
     for (const pid of pids) void reaper.wait(pid)
-    binds?.close()
+    sockets?.close()
     throw cause
   } finally {
     for (const fd of opened) if (!kept.includes(fd)) closeSync(fd)

@@ -10,6 +10,17 @@ export function addressBytes(address: Scalar): Uint8Array {
   return Uint8Array.from(String(address).split('.'), Number)
 }
 
+/** Takes an IPv6 address without a zone or a dotted part. */
+export function address6Bytes(address: Scalar): Uint8Array {
+  const [head = [], tail = []] = String(address)
+    .split('::')
+    .map(part => part.split(':').filter(Boolean))
+  const groups = [...head, ...Array(8 - head.length - tail.length).fill(''), ...tail]
+  return Uint8Array.fromHex(groups.map(group => group.padStart(4, '0')).join(''))
+}
+
+const oneByte = (value: Scalar): Uint8Array => Uint8Array.of(Number(value))
+
 /** In the host's byte order. */
 export function wordBytes(value: Scalar): Uint8Array {
   return new Uint8Array(Uint32Array.of(Number(value)).buffer)
@@ -22,6 +33,9 @@ export function portBytes(port: Scalar): Uint8Array {
 /** The kernel only stores the ids. `nft list ruleset` needs them to print the elements. */
 const types = {
   address: { id: 7, bytes: 4, encode: addressBytes },
+  address6: { id: 8, bytes: 16, encode: address6Bytes },
+  family: { id: 2, bytes: 1, encode: oneByte },
+  protocol: { id: 12, bytes: 1, encode: oneByte },
   port: { id: 13, bytes: 2, encode: portBytes },
   priority: { id: 23, bytes: 4, encode: wordBytes },
   uid: { id: 24, bytes: 4, encode: wordBytes },
@@ -33,6 +47,8 @@ export interface SetDefinition {
   readonly key: readonly TypeName[]
   /** Present for a map. */
   readonly value?: TypeName | readonly TypeName[]
+  /** Present for a set that rules fill, with `remember`. */
+  readonly memory?: { readonly timeoutMs: number; readonly size: number }
 }
 
 export interface ChainDefinition {
@@ -90,7 +106,7 @@ export function tableMessages({ name, isOwned, sets, chains }: TableDefinition):
 function setMessage(
   table: string,
   name: string,
-  { key, value }: SetDefinition,
+  { key, value, memory }: SetDefinition,
   id: number,
 ): Message {
   const attributes: Attribute[] = [
@@ -98,17 +114,33 @@ function setMessage(
     [nft.NFTA_SET_NAME, name],
     [nft.NFTA_SET_ID, id],
     [nft.NFTA_SET_KEY_TYPE, typeIdOf(key)],
-    [nft.NFTA_SET_KEY_LEN, key.length * 4],
+    [nft.NFTA_SET_KEY_LEN, lengthOf(key)],
     [nft.NFTA_SET_USERDATA, byteOrdersOf(key, [value ?? []].flat())],
   ]
   if (value !== undefined) {
     attributes.push(
       [nft.NFTA_SET_FLAGS, nft.NFT_SET_MAP],
       [nft.NFTA_SET_DATA_TYPE, typeIdOf([value].flat())],
-      [nft.NFTA_SET_DATA_LEN, typeof value === 'string' ? types[value].bytes : value.length * 4],
+      [nft.NFTA_SET_DATA_LEN, lengthOf([value].flat())],
+    )
+  }
+  if (memory !== undefined) {
+    const timeout = Buffer.alloc(8)
+    timeout.writeBigUInt64BE(BigInt(memory.timeoutMs))
+    attributes.push(
+      [nft.NFTA_SET_FLAGS, nft.NFT_SET_EVAL | nft.NFT_SET_TIMEOUT],
+      [nft.NFTA_SET_TIMEOUT, timeout],
+      // The kernel would otherwise look for expired elements every second.
+      [nft.NFTA_SET_GC_INTERVAL, memory.timeoutMs],
+      [nft.NFTA_SET_DESC, [[nft.NFTA_SET_DESC_SIZE, memory.size]]],
     )
   }
   return { type: nft.NFT_MSG_NEWSET, attributes }
+}
+
+function lengthOf(parts: readonly TypeName[]): number {
+  const sizes = parts.map(type => types[type].bytes)
+  return Math.sumPrecise(parts.length === 1 ? sizes : sizes.map(bytes => Math.ceil(bytes / 4) * 4))
 }
 
 function typeIdOf(parts: readonly TypeName[]): number {
@@ -116,7 +148,9 @@ function typeIdOf(parts: readonly TypeName[]): number {
 }
 
 function concatenate(parts: readonly TypeName[], values: readonly Scalar[]): Buffer {
-  return Buffer.concat(parts.map((type, at) => padded(types[type].encode(values[at] ?? 0))))
+  const encoded = parts.map((type, at) => types[type].encode(values[at] ?? 0))
+  // Only the parts of a concatenation are padded.
+  return Buffer.concat(parts.length === 1 ? encoded : encoded.map(padded))
 }
 
 /** Tells `nft` which of the key and the value it must print in the host's byte order. */
@@ -153,10 +187,7 @@ export function elementMessage<SetName extends string>(
   const definition = table.sets[set]
   const element: Attribute[] = [[nft.NFTA_SET_ELEM_KEY, dataOf(concatenate(definition.key, key))]]
   if (action === 'add' && definition.value !== undefined) {
-    const { value: type } = definition
-    const bytes = concatenate([type].flat(), [value].flat())
-    // Only the parts of a concatenation are padded.
-    const data = typeof type === 'string' ? bytes.subarray(0, types[type].bytes) : bytes
+    const data = concatenate([definition.value].flat(), [value].flat())
     element.push([nft.NFTA_SET_ELEM_DATA, dataOf(data)])
   }
   return message(

@@ -8,7 +8,10 @@ export type Statement = readonly Expression[]
 export type Rule = readonly Statement[]
 
 /** A property of a packet. It returns the expression that loads it into a register. */
-export type Field = (register: number) => Expression
+export type Field = ((register: number) => Expression) & {
+  /** The number of registers that it fills, if that is more than one. */
+  readonly registers?: number
+}
 
 const first = nft.NFT_REG32_00
 
@@ -40,7 +43,8 @@ function payload(header: keyof typeof headers, at: number, bytes: number, ...mor
 }
 
 function headerField(header: keyof typeof headers, at: number, bytes: number): Field {
-  return register => payload(header, at, bytes, [nft.NFTA_PAYLOAD_DREG, register])
+  const load: Field = register => payload(header, at, bytes, [nft.NFTA_PAYLOAD_DREG, register])
+  return Object.assign(load, { registers: Math.ceil(bytes / 4) })
 }
 
 /** Checksums are sums of two bytes each, so that is the least that can be written. */
@@ -55,7 +59,7 @@ function headerTarget(header: keyof typeof headers, at: number): Expression {
   )
 }
 
-/** The addresses and the TTL are those of IPv4. The ports are those of TCP and of UDP. */
+/** Addresses without a 6 and the TTL are those of IPv4. The ports are those of TCP and of UDP. */
 export const fields = {
   family: meta(nft.NFT_META_NFPROTO),
   protocol: meta(nft.NFT_META_L4PROTO),
@@ -64,12 +68,15 @@ export const fields = {
   uid: meta(nft.NFT_META_SKUID),
   inputInterface: meta(nft.NFT_META_IIF),
   inputInterfaceName: meta(nft.NFT_META_IIFNAME),
+  outputInterface: meta(nft.NFT_META_OIF),
   outputInterfaceKind: meta(nft.NFT_META_OIFKIND),
   ttl: headerField('ip', 8, 1),
   source: headerField('ip', 12, 4),
   destination: headerField('ip', 16, 4),
   sourceFirstByte: headerField('ip', 12, 1),
   destinationFirstByte: headerField('ip', 16, 1),
+  source6: headerField('ip', 8, 16),
+  destination6: headerField('ip', 24, 16),
   sourcePort: headerField('tcp', 0, 2),
   destinationPort: headerField('tcp', 2, 2),
   tcpFlags: headerField('tcp', 13, 1),
@@ -144,9 +151,18 @@ function masked(mask: Uint8Array): Expression {
   )
 }
 
+function loadKey(key: readonly Field[]): Statement {
+  let next = first
+  return key.map(field => {
+    const loaded = field(next)
+    next += field.registers ?? 1
+    return loaded
+  })
+}
+
 function lookup(set: string, key: readonly Field[], ...more: Attribute[]): Statement {
   return [
-    ...key.map((field, index) => field(first + index)),
+    ...loadKey(key),
     expression('lookup', [nft.NFTA_LOOKUP_SET, set], [nft.NFTA_LOOKUP_SREG, first], ...more),
   ]
 }
@@ -167,6 +183,17 @@ export function isInMap(map: string, ...key: Field[]): Statement {
 /** This is also a condition: the rule ends if the map lacks the key. */
 export function setFromMap(target: Expression, map: string, ...key: Field[]): Statement {
   return [...isInMap(map, ...key), target]
+}
+
+/** Adds the key to a set that has `memory`, or renews it. The rule ends if the set is full. */
+export function remember(set: string, ...key: Field[]): Statement {
+  const update = expression(
+    'dynset',
+    [nft.NFTA_DYNSET_SET_NAME, set],
+    [nft.NFTA_DYNSET_OP, nft.NFT_DYNSET_OP_UPDATE],
+    [nft.NFTA_DYNSET_SREG_KEY, first],
+  )
+  return [...loadKey(key), update]
 }
 
 function immediate(register: number, data: Attribute[]): Expression {
@@ -208,6 +235,13 @@ export function enqueue(queue: number, module: QueueModule): Statement {
   ]
 }
 
+/** Sends a copy of the packet to a `PacketLog`. */
+export function logTo(group: number): Statement {
+  return [expression('log', [nft.NFTA_LOG_GROUP, Uint8Array.of(group >> 8, group)])]
+}
+
+/** Goes on after the rule that has jumped to this chain. */
+export const leaveChain: Statement = verdict(nft.NFT_RETURN)
 /** This ends only the present base chain. Other chains and tables still see the packet. */
 export const accept: Statement = verdict(nft.NF_ACCEPT)
 export const drop: Statement = verdict(nft.NF_DROP)

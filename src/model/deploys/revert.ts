@@ -2,6 +2,7 @@
 
 import { memoryQuotaSetting } from '../memory-quota.ts'
 import { isolatedSetting, serviceNamesMarker } from '../network/app-network.ts'
+import { allowHostSetting } from '../network/host-access.ts'
 import { allowedPortsSetting } from '../network/published-ports.ts'
 import { openInvokeSetting } from '../routing/open-invoke.ts'
 import { finishedMarker } from '../services/finished.ts'
@@ -38,7 +39,8 @@ export function revertValues(before: Strings, after: Strings, now: Strings): Rev
 
 function whyProtected(key: string, value = 'false'): string | undefined {
   if (key === memoryQuotaSetting) return 'a rollback changes no quota'
-  if (key === allowedPortsSetting) return 'a rollback changes no permission'
+  if (key === allowedPortsSetting || key === allowHostSetting)
+    return 'a rollback changes no permission'
   const protects =
     key === openInvokeSetting ? value === 'false' : protections.includes(key) && value !== 'false'
   return protects ? 'a rollback lifts no protection' : undefined

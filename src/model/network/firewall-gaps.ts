@@ -10,7 +10,14 @@ export interface FirewallGaps {
 
 /** Returns an empty string if there are no gaps. */
 export function describeAllGaps(gaps: FirewallGaps): string {
-  return [describeGaps(gaps), describeNameGap(gaps)].filter(Boolean).join('; ')
+  return [describeGaps(gaps), describeHostGap(gaps), describeNameGap(gaps)]
+    .filter(Boolean)
+    .join('; ')
+}
+
+function describeHostGap({ node, containers }: FirewallGaps): string | undefined {
+  if (node !== undefined) return "apps reach the host's own servers and the metadata service"
+  return containers && 'containers reach the metadata service'
 }
 
 function describeNameGap({ names }: FirewallGaps): string | undefined {

@@ -13,6 +13,7 @@ import {
   isolatedSetting,
   serviceNamesMarker,
 } from '../network/app-network.ts'
+import { allowHostSetting, allowHostSince, hostTargets } from '../network/host-access.ts'
 import { allowedPortsSetting, portRanges, publishSetting } from '../network/published-ports.ts'
 import type { Annotations } from '../objects.ts'
 import {
@@ -94,6 +95,7 @@ export const longSettings = [
   allowFromSetting,
   publishSetting,
   allowedPortsSetting,
+  allowHostSetting,
   deployedSecretsKey,
 ]
 export const formats = formatNames
@@ -153,7 +155,7 @@ export const appRules: DescribedRules = {
     since: appNetworkSince,
     check: boolean.check,
     values: boolean.range,
-    help: 'Its private ports are [closed to other apps](../topics/databases.md#who-can-connect).',
+    help: 'Its private ports are [closed to other apps](../topics/databases.md#who-can-connect). A new app has it, unless its request says `false`.',
   },
   [allowFromSetting]: {
     since: appNetworkSince,
@@ -166,6 +168,12 @@ export const appRules: DescribedRules = {
     check: portRanges.check,
     values: portRanges.range,
     help: 'The ports that a token without the role admin may [publish](../topics/published-ports.md#who-may-publish).',
+  },
+  [allowHostSetting]: {
+    since: allowHostSince,
+    check: hostTargets.check,
+    values: hostTargets.range,
+    help: 'What it may [reach of the host](../topics/isolation.md#reaching-the-host). Only an admin may change it.',
   },
   // The marker needs a rule, because the restore of an app writes it.
   [serviceNamesMarker]: {

@@ -68,7 +68,7 @@ export function openPlacement(
   later: () => { readonly served: Handlers; readonly survivors: SurvivorAdoption },
 ): Placement {
   const { config, log, cluster, peerCalls, ids, metrics, accessLog, virtualIp } = node
-  const { exec, volumes, ports, afterInstances } = node
+  const { exec, volumes, ports, addresses, afterInstances } = node
   const { invocations, runner, cores } = exec
   const balancing = opening.use(
     openBalancer(cluster, peerCalls, {
@@ -84,11 +84,10 @@ export function openPlacement(
   const serviceHandler: Handlers['service'] = findService =>
     balancing.webSockets.around(later().served.service(findService))
   const networks = afterInstances.use(
-    openNetworks({ config, log, cluster, exec, ports, accessLog, serviceHandler }),
+    openNetworks({ config, log, cluster, exec, ports, addresses, accessLog, serviceHandler }),
   )
   const { balancer } = balancing
   const { direct } = networks
-  const { addresses } = node
   ports.start({ config, cluster, exec, balancer, volumes, metrics, addresses, direct })
   const catchUp = new NodeCatchUp(cluster, balancing)
   const { drainMs } = config.limits

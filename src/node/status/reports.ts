@@ -20,6 +20,7 @@ import {
   doctorChecks,
   firewallCheck,
   loopbackChecks,
+  openAppChecks,
 } from '../../status/doctor.ts'
 import type { Scale } from '../../status/scale.ts'
 import type { Store } from '../../store/replica.ts'
@@ -62,6 +63,7 @@ export function makeReports(deps: ReportDeps): NodeReports {
       ])
       const network = [
         firewallCheck(deps.firewall.gaps()),
+        ...openAppChecks(deps.store.state.apps({}, { after: '', limit: 2 ** 31 - 1 })),
         ...loopbackChecks(deps.firewall.loopback.gap()),
         ...directPathChecks(deps.direct.report()),
       ]

@@ -33,13 +33,12 @@ export function unlessSet({ annotations }: App | Fn, settings: Settings): Settin
   return Object.fromEntries(Object.entries(settings).filter(([key]) => !(key in annotations)))
 }
 
-/**
- * They run in this order. An entry looks like this:
- * `{ version: 13, app: app => unlessSet(app, { 'fnd.io/example': 'true' }) }`
- */
+/** They run in this order. */
 export const migrations: readonly Migration[] = [
   {
     version: 13,
     fn: fn => (looksCreatedByFn(fn) ? unlessSet(fn, { 'fnd.io/open-invoke': 'true' }) : undefined),
   },
+  // Apps could reach the whole host, and nothing tells which of them have their database there.
+  { version: 13, app: app => unlessSet(app, { 'fnd.io/allow-host': '"all"' }) },
 ]

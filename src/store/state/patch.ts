@@ -5,6 +5,7 @@
 
 import * as is from '../../base/shape.ts'
 import { withoutMarker } from '../../model/network/app-network.ts'
+import { allowHostSetting } from '../../model/network/host-access.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
 import { withoutOpenInvoke } from '../../model/routing/open-invoke.ts'
 import type { Applied } from './applied.ts'
@@ -77,8 +78,10 @@ function merge(
   return isChanged ? Object.fromEntries(fields) : old
 }
 
+/** What a migration writes must not take an object over the limit. */
 export function hasTooManyAnnotations(annotations: Strings): boolean {
-  return Object.keys(withoutOpenInvoke(withoutMarker(annotations))).length > annotationsMax
+  const keys = Object.keys(withoutOpenInvoke(withoutMarker(annotations)))
+  return keys.filter(key => key !== allowHostSetting).length > annotationsMax
 }
 
 /** Compares maps by identity, which `merge` keeps when it changes nothing. */

@@ -67,7 +67,13 @@ function startNode(role: ContainerRole, known: readonly ServiceName[] = names): 
     onFailure: () => expect.unreachable(),
   }
   const app = node.use(
-    new LocalApp(deps, { appName: 'shop', names: known, admittedBy: [], hosts: '' }),
+    new LocalApp(deps, {
+      appName: 'shop',
+      names: known,
+      admittedBy: [],
+      allowedHost: [],
+      hosts: '',
+    }),
   )
   const files = { hostsFile, resolverFile: `${hostsFile}-resolver` }
   const network = { address: container.address, ...files, enter: container.enter.bind(container) }

@@ -56,7 +56,9 @@ function startNode() {
       onEmpty: () => undefined,
       onFailure: () => expect.unreachable(),
     }
-    return node.use(new LocalApp(deps, { appName: appId, names: [], admittedBy: [], hosts: '' }))
+    return node.use(
+      new LocalApp(deps, { appName: appId, names: [], admittedBy: [], allowedHost: [], hosts: '' }),
+    )
   }
   return { a: openApp('a'), b: openApp('b'), stop: () => node.dispose() }
 }

@@ -7,6 +7,7 @@ import {
   isolatedSetting,
   serviceNamesMarker,
 } from '../../../model/network/app-network.ts'
+import { allowedHostOf, allowHostSetting } from '../../../model/network/host-access.ts'
 import { privateAddressOf, referenceTo, tcpPortsOf } from '../../../model/network/private-ports.ts'
 import { describePublished, publishSetting } from '../../../model/network/published-ports.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../../model/objects.ts'
@@ -159,6 +160,9 @@ export function describeLosses(saved: SavedApp, present: PresentApp): string[] {
   if (present.app) lines.push(`replaces the config, secrets and routes of ${name}`)
   if (present.app?.annotations?.[isolatedSetting] === true && !appNetworkOf(saved.app).isIsolated)
     lines.push(`opens the private ports of ${name} to other apps, because it was not isolated then`)
+  const host = allowedHostOf(saved.app).join()
+  if (present.app && host !== (present.app.annotations?.[allowHostSetting] ?? ''))
+    lines.push(`sets --allow-host of ${name} to "${host}", as it is in the backup`)
   for (const fn of present.fns) {
     lines.push(
       surplus.includes(fn)

@@ -88,6 +88,6 @@ export function tcpNotes({ fn, tcp = [] }: Deployed): string[] {
       ({ port, address }) =>
         `port ${port} of ${fn} is at ${address}, which config and secrets can name as ${referenceTo({ fnName: fn, port })}`,
     ),
-    'such an address is not public, but the users of the nodes can connect, and other apps unless this one is isolated: require a password',
+    'such an address is not public, but the users of the nodes can connect: require a password',
   ]
 }

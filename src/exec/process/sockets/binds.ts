@@ -6,105 +6,30 @@
  * Needs Linux 5.6; on older kernels the program's own `bind` takes effect.
  */
 
-import { ptr } from 'bun:ffi'
-import { closeSync, openSync, readFileSync, readSync } from 'node:fs'
+import { closeSync } from 'node:fs'
 import { constants } from 'node:os'
-import { assert, FndError } from '../../../base/errors.ts'
+import { FndError } from '../../../base/errors.ts'
 import { systemClock } from '../../../base/time/clock.ts'
 import {
   AF_INET,
   AF_INET6,
-  AF_UNIX,
   F_GETFL,
   F_SETFL,
   IPPROTO_IPV6,
   IPV6_V6ONLY,
-  MSG_CMSG_CLOEXEC,
-  MSG_DONTWAIT,
-  O_CLOEXEC,
   O_NONBLOCK,
-  POLLHUP,
-  POLLIN,
-  SCM_RIGHTS,
-  SECCOMP_IOCTL_NOTIF_RECV,
-  SECCOMP_IOCTL_NOTIF_SEND,
-  SECCOMP_USER_NOTIF_FLAG_CONTINUE,
   SO_ACCEPTCONN,
   SO_TYPE,
   SOCK_CLOEXEC,
   SOCK_STREAM,
-  SOL_SOCKET,
 } from '../../../linux/constants.ts'
-import { SyscallError } from '../../../linux/errors.ts'
-import { whenReadable } from '../../../linux/readable.ts'
-import { lastFd, mustSyscall, type Script, syscall } from '../../../linux/syscall.ts'
-import { addBindFilter, isConnect } from '../seccomp.ts'
+import { mustSyscall, syscall } from '../../../linux/syscall.ts'
 import { isListening } from './listeners.ts'
-import { localPortOf, loopbackName } from './names.ts'
+import { isNetworkName, localPortOf, loopbackName } from './names.ts'
+import { localNameOf, readMemory, socketOption, takeSocket } from './program-sockets.ts'
+import type { Outcome, SocketCall, SocketCalls } from './socket-calls.ts'
 
-/** Opens the socket pair over which the child sends its seccomp listener. */
-export function openChannel(): { readonly ownFd: number; readonly childFd: number } | undefined {
-  const fds = new Int32Array(2)
-  const result = syscall('socketpair', AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds)
-  const [ownFd = -1, childFd = -1] = fds
-  return result < 0 ? undefined : { ownFd, childFd }
-}
-
-/** Must be added when the child needs no descriptors but those below `channelFd`. */
-export function addBindWatch(
-  script: Script,
-  childFd: number,
-  channelFd: number,
-  hasConnects = false,
-): void {
-  const listenerFd = channelFd + 1
-  script.maybe('dup3', childFd, channelFd, O_CLOEXEC).must('close_range', listenerFd, lastFd, 0)
-  addBindFilter(script, hasConnects)
-  const control = Buffer.alloc(24)
-  control.writeBigUInt64LE(20n, 0)
-  control.writeInt32LE(SOL_SOCKET, 8)
-  control.writeInt32LE(SCM_RIGHTS, 12)
-  control.writeInt32LE(listenerFd, 16)
-  const at = (bytes: NodeJS.TypedArray) => script.addressOf(bytes)
-  script.maybe('sendmsg', channelFd, messageOf(at(Buffer.alloc(1)), at(control), at), 0)
-}
-
-type AddressOf = (bytes: NodeJS.TypedArray) => number
-
-/** `struct msghdr` with one byte and one control message. */
-function messageOf(byte: number, control: number, at: AddressOf): BigUint64Array {
-  const vector = BigUint64Array.from([BigInt(byte), 1n])
-  return BigUint64Array.from([0n, 0n, BigInt(at(vector)), 1n, BigInt(control), 24n, 0n])
-}
-
-/** Receives the child's seccomp listener; undefined if the kernel does not support one. */
-export function receiveWatch(ownFd: number): number | undefined {
-  const control = Buffer.alloc(24)
-  const alive: NodeJS.TypedArray[] = []
-  const at = (bytes: NodeJS.TypedArray) => {
-    alive.push(bytes)
-    return ptr(bytes)
-  }
-  const message = messageOf(at(Buffer.alloc(1)), at(control), at)
-  const result = syscall('recvmsg', ownFd, message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC)
-  assert(alive.length > 0, 'the buffers outlive the call')
-  return result === 1 && control.readBigUInt64LE(0) === 20n ? control.readInt32LE(16) : undefined
-}
-
-/** Notifications handled in one turn, so that a program cannot monopolise the event loop. */
-const notificationsMax = 16
-/** After this much work within one pause's time, the watch pauses. */
-const workMsMax = 2
-const pauseMs = 5
 const otherPortAfterMs = 30
-
-/** The arguments of `bind` or `connect`, and the thread that waits in it. */
-interface SocketCall {
-  readonly thread: number
-  readonly socket: number
-  readonly address: bigint
-  readonly bytes: number
-}
 
 export class BindWatch {
   /** The ports that were bound, beginning with those that replace `$PORT`. */
@@ -114,30 +39,26 @@ export class BindWatch {
   readonly #bindListeners: ((requested: number, actual: number) => void)[] = []
   /** A program that listens on 8080 must still reach the fnd that does so too. */
   readonly #fndPort: number | undefined
-  #work = { sinceMs: 0, ms: 0 }
   readonly #wanted: number
   readonly #freePort: number | undefined
   #wantedCount = 0
   #boundMs = 0
-  #isClosed = false
   /** A bind was not remapped, because the host denies fnd access to the program's sockets. */
   hasMissed = false
   /** Gets each port that is bound, while the program still waits for the result. */
   onNewPort: ((port: number) => void) | undefined
-  readonly #fd: number
+  readonly #calls: SocketCalls
   /** The thread and descriptor of the socket that was last bound, by its actual port. */
   readonly #sockets = new Map<number, { readonly thread: number; readonly socket: number }>()
-  #cancelWait: (() => void) | undefined
   #onNextBind: (() => void) | undefined
 
   /** `freePort` is not remapped, so that the program can call itself there. */
-  constructor(fd: number, env: Readonly<Record<string, string>>, freePort?: number) {
+  constructor(calls: SocketCalls, env: Readonly<Record<string, string>>, freePort?: number) {
     this.#freePort = freePort
     this.#wanted = Number(env.PORT)
     const fndUrl = URL.parse(env.FND_URL ?? '')
     this.#fndPort = fndUrl?.protocol === 'http:' ? Number(fndUrl.port || 80) : undefined
-    this.#fd = fd
-    this.#wait()
+    this.#calls = calls
   }
 
   /**
@@ -151,7 +72,7 @@ export class BindWatch {
 
   /** The port that the program got for each port that it has requested until now. */
   bound(): ReadonlyMap<number, number> {
-    if (!this.#isClosed) this.#poll()
+    this.#calls.poll()
     return this.#bound
   }
 
@@ -163,6 +84,10 @@ export class BindWatch {
   /** How often the program has bound this port, which is an actual port and not a requested one. */
   countOf(port: number): number {
     return this.#ports.filter(one => one === port).length
+  }
+
+  isRemapped(actual: number): boolean {
+    return this.#sockets.has(actual)
   }
 
   onBind(listener: (requested: number, actual: number) => void): void {
@@ -189,63 +114,9 @@ export class BindWatch {
     return isListening(pid, port)
   }
 
-  close(): void {
-    this.#isClosed = true
-    this.#cancelWait?.()
-    closeSync(this.#fd)
-  }
-
-  #wait(): void {
-    // The seccomp listener hangs up when the last process has exited.
-    if (this.#has(POLLHUP)) return
-    this.#cancelWait = whenReadable(this.#fd, () => {
-      this.#cancelWait = systemClock.after(pauseMs, () => this.#wait())
-      const startMs = performance.now()
-      if (startMs - this.#work.sinceMs > pauseMs) this.#work = { sinceMs: startMs, ms: 0 }
-      const count = this.#poll()
-      this.#work.ms += performance.now() - startMs
-      if (count === 0 || this.#work.ms > workMsMax) return
-      // A pause would delay the program's next connection.
-      this.#cancelWait()
-      this.#wait()
-    })
-  }
-
-  /** Returns the number of notifications. */
-  #poll(): number {
-    let count = 0
-    for (; count < notificationsMax && this.#has(POLLIN); count++) {
-      const notification = Buffer.alloc(80)
-      if (syscall('ioctl', this.#fd, SECCOMP_IOCTL_NOTIF_RECV, notification) < 0) break
-      const result = this.#handle(notification)
-      const response = BigUint64Array.from([
-        notification.readBigUInt64LE(0),
-        0n,
-        result === undefined
-          ? BigInt(SECCOMP_USER_NOTIF_FLAG_CONTINUE) << 32n
-          : BigInt(result >>> 0),
-      ])
-      syscall('ioctl', this.#fd, SECCOMP_IOCTL_NOTIF_SEND, response)
-    }
-    return count
-  }
-
-  /** Returns 0 or a negative error number; undefined if the program's own call should continue. */
-  #handle(notification: Buffer): number | undefined {
-    const call: SocketCall = {
-      thread: notification.readUInt32LE(8),
-      socket: notification.readInt32LE(32),
-      address: notification.readBigUInt64LE(40),
-      bytes: notification.readUInt32LE(48),
-    }
-    if (isConnect(notification.readInt32LE(16))) return this.#connect(call)
-    try {
-      return this.#bind(call) ? 0 : undefined
-    } catch (cause) {
-      // The port could not be closed to other apps, and the program must not wait forever.
-      if (!(cause instanceof SyscallError)) throw cause
-      return -cause.errno
-    }
+  handle(call: SocketCall): Outcome {
+    if (call.name === 'connect') return this.#connect(call)
+    return call.name === 'bind' && this.#bind(call) ? 0 : undefined
   }
 
   #connect({ thread, socket, address, bytes }: SocketCall): number | undefined {
@@ -264,19 +135,12 @@ export class BindWatch {
     }
   }
 
-  #has(event: number): boolean {
-    const poll = Int32Array.from([this.#fd, event])
-    const now = new BigUint64Array(2)
-    return syscall('ppoll', poll, 1, now, 0, 0) === 1 && (poll[1] ?? 0) >> 16 === event
-  }
-
   /** Binds the socket on the program's behalf. False if its own system call should continue. */
   #bind({ thread, socket, address, bytes }: SocketCall): boolean {
     const name = readMemory(thread, address, bytes)
     if (name === undefined) this.hasMissed = true
-    const family = name?.readUInt16LE(0)
-    const isNetwork = family === AF_INET || family === AF_INET6
-    if (name === undefined || !isNetwork || name.readUInt16BE(2) === 0) return false
+    if (!isNetworkName(name) || name.readUInt16BE(2) === 0) return false
+    const family = name.readUInt16LE(0)
     const fd = takeSocket(thread, socket)
     this.hasMissed ||= fd < 0
     if (fd < 0) return false
@@ -302,42 +166,6 @@ export class BindWatch {
       closeSync(fd)
     }
   }
-}
-
-function readMemory(thread: number, address: bigint, bytes: number): Buffer | undefined {
-  try {
-    const fd = openSync(`/proc/${thread}/mem`, 'r')
-    try {
-      const text = Buffer.alloc(bytes)
-      return readSync(fd, text, 0, bytes, address) === bytes ? text : undefined
-    } finally {
-      closeSync(fd)
-    }
-  } catch {
-    // The process exited meanwhile, or fnd may not read its memory.
-    return undefined
-  }
-}
-
-/** Duplicates the program's socket into fnd; negative on failure. */
-function takeSocket(thread: number, socket: number): number {
-  let pid = thread
-  try {
-    pid = Number(/^Tgid:\s*(\d+)/m.exec(readFileSync(`/proc/${thread}/status`, 'utf8'))?.[1])
-  } catch {
-    return -1
-  }
-  const process = syscall('pidfd_open', pid, 0)
-  if (process < 0) return process
-  const fd = syscall('pidfd_getfd', process, socket, 0)
-  closeSync(process)
-  return fd
-}
-
-function socketOption(fd: number, option: number): number | undefined {
-  const value = new Int32Array(1)
-  const size = Int32Array.from([4])
-  return syscall('getsockopt', fd, SOL_SOCKET, option, value, size) === 0 ? value[0] : undefined
 }
 
 /** A loopback port that nothing uses at the moment. */
@@ -378,8 +206,5 @@ function prepareLoopback(fd: number, family: number, port: number): Buffer {
 }
 
 function portOf(fd: number): number | undefined {
-  const address = Buffer.alloc(28)
-  const size = Int32Array.from([address.length])
-  if (syscall('getsockname', fd, address, size) < 0) return undefined
-  return address.readUInt16BE(2)
+  return localNameOf(fd)?.readUInt16BE(2)
 }

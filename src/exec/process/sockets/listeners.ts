@@ -1,5 +1,13 @@
 /** Finds listening sockets in the kernel's tables. */
-import { closeSync, openSync, readdirSync, readlinkSync, readSync } from 'node:fs'
+import {
+  closeSync,
+  existsSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  readSync,
+} from 'node:fs'
 import { contains, type Subnet } from '../../../base/parse/subnet.ts'
 import { readLocalRanges } from '../../../linux/routes.ts'
 
@@ -52,12 +60,31 @@ function readListeners(
 ): { host: string; port: number; inode: string }[] {
   return ['tcp', 'tcp6'].flatMap(table => {
     const lines = unlessGone(() => readListenerLines(`/proc/${pid}/net/${table}`))
-    return lines.map(line => {
-      const fields = line.trim().split(/\s+/)
-      const [host = '', port = ''] = fields[1]?.split(':') ?? []
-      return { host, port: Number.parseInt(port, 16), inode: fields[9] ?? '' }
-    })
+    return lines.map(parseLine)
   })
+}
+
+/**
+ * The TCP listeners and the UDP sockets of the calling thread's network namespace. Throws a system
+ * error instead of leaving any out.
+ */
+export function receivingSockets(): { protocol: string; port: number; inode: string }[] {
+  return ['tcp', 'tcp6', 'udp', 'udp6'].flatMap(table => {
+    const [path, protocol] = [`/proc/thread-self/net/${table}`, table.slice(0, 3)]
+    // A kernel without IPv6 lacks two of the tables.
+    if (!existsSync(path)) return []
+    const lines =
+      protocol === 'tcp'
+        ? readListenerLines(path)
+        : readFileSync(path, 'latin1').split('\n').slice(1, -1)
+    return lines.map(line => ({ ...parseLine(line), protocol }))
+  })
+}
+
+function parseLine(line: string): { port: number; inode: string; host: string } {
+  const fields = line.trim().split(/\s+/)
+  const [host = '', port = ''] = fields[1]?.split(':') ?? []
+  return { host, port: Number.parseInt(port, 16), inode: fields[9] ?? '' }
 }
 
 /** Listeners come first. The rest has a line for each connection, and can take 100 ms to read. */

@@ -15,6 +15,19 @@ export function loopbackName(family: number, port: number): Buffer {
   return name
 }
 
+/** An IPv4 address that is mapped to IPv6 gives the IPv4 address. IPv6 has all its eight groups. */
+export function hostOf(name: Buffer): string {
+  if (name.readUInt16LE(0) === AF_INET) return name.subarray(4, 8).join('.')
+  const hex = name.toString('hex', 8, 24)
+  return hex.startsWith(mappedPrefix)
+    ? name.subarray(20, 24).join('.')
+    : hex.replace(/.{4}\B/g, '$&:')
+}
+
+export function isNetworkName(name: Buffer | undefined): name is Buffer {
+  return name !== undefined && [AF_INET, AF_INET6].includes(name.readUInt16LE(0))
+}
+
 /** The port, if the address is one by which a program means its own machine. */
 export function localPortOf(name: Buffer): number | undefined {
   const family = name.readUInt16LE(0)
