@@ -3,11 +3,13 @@
  * Needs dist/fnd, root, the npm registry, and a version of Node that the frameworks accept. Only
  * the installs have a network.
  */
+
 import assert from 'node:assert/strict'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { binary, Fnd } from '../test/e2e/fnd.ts'
+import { withClosedHost } from '../test/launcher.ts'
 import { offline, shell } from '../test/system/services/generate.ts'
 
 const project = (build: string, packages: string) => `
@@ -30,7 +32,7 @@ const projects: Readonly<Record<string, string>> = {
 
 async function check(root: string): Promise<void> {
   const page = readFileSync(join(import.meta.dir, '../docs/topics/existing-code.md'), 'utf8')
-  await using fnd = await Fnd.start()
+  await using fnd = await Fnd.start(withClosedHost)
   for (const name of Object.keys(projects)) {
     const recipe = new RegExp(`^### ${name}\n.*?^\`\`\`sh\n(.*?)^\`\`\``, 'ms').exec(page)?.[1]
     assert(recipe !== undefined, `the manual has no recipe for ${name}`)

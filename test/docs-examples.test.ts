@@ -2,6 +2,7 @@
  * Compares the manual with a running node, and runs its examples. Those that need a system package
  * are in test/system/docs.test.ts.
  */
+
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { cpSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,11 +10,12 @@ import { metricSections, metricTable } from '../src/metrics/table.ts'
 import { Workspace } from './deploy/workspace.ts'
 import { Fnd } from './e2e/fnd.ts'
 import { deployFiles, examplesOf } from './e2e/project.ts'
+import { withClosedHost } from './launcher.ts'
 
 const root = join(import.meta.dir, '..')
 const textOf = (path: string) => readFileSync(join(root, path), 'utf8')
 
-const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+const node = new Fnd({ ...withClosedHost, FND_HOT_START_TIMEOUT_MSECS: '60000' })
 beforeAll(() => node.start())
 afterAll(() => node[Symbol.asyncDispose]())
 

@@ -9,6 +9,11 @@ import { until } from './until.ts'
 
 export type Variables = Readonly<Record<string, string>>
 
+/** Many tests watch their apps through a server of their own on loopback. */
+export const withOpenHost: Variables = { FND_ALLOW_HOST: 'all' }
+/** Undoes that, for the tests of the manual and of the defaults. */
+export const withClosedHost: Variables = { FND_ALLOW_HOST: '' }
+
 export interface CliResult {
   readonly code: number
   readonly stdout: string
@@ -44,6 +49,7 @@ export class Launcher {
       FND_SAFE_MODE: 'off',
       // What needs no Docker daemon must not depend on whether this machine has one.
       DOCKER_HOST: 'none',
+      ...withOpenHost,
       ...this.#env,
     }
   }

@@ -154,7 +154,7 @@ export function isolationChecks({ level, measures }: Isolation): Check[] {
     }
     if (measure.name === 'cpu' && !measure.enforced) return { ...check, hint: cgroupHint('cpu') }
     if (measure.name === 'network' && level === 'namespaces') {
-      const note = 'apps use the network of the host, within the limits of the firewall below'
+      const note = 'apps use the network of the host, as far as the firewall between apps allows'
       return { ...check, status: 'ok', note }
     }
     if (measure.name === 'network') {

@@ -33,10 +33,10 @@ test('missing CPU weights are a warning with the cause and a remedy', () => {
   expect(check?.hint).toContain('Delegate=yes')
 })
 
-test('the host network has a remedy that fits the isolation level', () => {
-  expect(checkOf('network', {})?.hint).toStartWith('set the annotation fnd.io/network')
+test('the host network is a warning only where no firewall can limit it', () => {
+  expect(checkOf('network', {})?.status).toBe('ok')
   expect(checkOf('network', {})?.note).toContain('firewall between apps')
   const check = checkOf('network', { level: 'process' })
   expect(check?.note).toContain('not enforced')
-  expect(check?.hint).toStartWith('restrict them with a firewall')
+  expect(check?.hint).toStartWith('enable level namespaces')
 })

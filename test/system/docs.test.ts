@@ -1,17 +1,19 @@
 /** The manual's examples that need a system package: python3, a C compiler, or Node in /usr. */
+
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { Workspace } from '../deploy/workspace.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { examplesOf } from '../e2e/project.ts'
+import { withClosedHost } from '../launcher.ts'
 
 const examples = Object.fromEntries([
   ...examplesOf('docs/fn/contract.md'),
   ...examplesOf('docs/topics/existing-code.md'),
 ])
 
-const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+const node = new Fnd({ ...withClosedHost, FND_HOT_START_TIMEOUT_MSECS: '60000' })
 beforeAll(() => node.start())
 afterAll(() => node[Symbol.asyncDispose]())
 

@@ -2,6 +2,7 @@
  * Follows the guide's pages that need one server, with bash and curl. The others are run by
  * service/readme.test.ts, service/production-page.test.ts and docker/stack.test.ts.
  */
+
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,6 +13,7 @@ import { Workspace } from '../deploy/workspace.ts'
 import { binary, Fnd } from '../e2e/fnd.ts'
 import { examplesOf } from '../e2e/project.ts'
 import { enqueue, stateOf, waitForResult } from '../e2e/queued.ts'
+import { withClosedHost } from '../launcher.ts'
 import { until } from '../until.ts'
 import { ShellBlocks } from './shell-blocks.ts'
 import { runSteps, storyMs } from './story.ts'
@@ -21,7 +23,7 @@ const pages = names.map(name => `docs/guide/${name}.md`)
 const blocks = new ShellBlocks(pages)
 
 const photo = Uint8Array.from({ length: 200_000 }, (_, at) => at % 256)
-const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+const node = new Fnd({ ...withClosedHost, FND_HOT_START_TIMEOUT_MSECS: '60000' })
 let work: Workspace
 const payment = () => `${node.url}/t/shop/payment`
 

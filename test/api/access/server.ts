@@ -1,4 +1,5 @@
 /** A whole node in this process, with requests by any token. */
+
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -10,6 +11,7 @@ import { buildIndex, completeEntries } from '../../../src/store/bundles/trees/en
 import { frameOf, packBlock } from '../../../src/store/bundles/trees/frames.ts'
 import type { WireAuditRecord } from '../../../src/wire/access.ts'
 import { collectFaults } from '../../faults.ts'
+import { withOpenHost } from '../../launcher.ts'
 import type { ApiResponse } from '../harness.ts'
 import { checkResponse } from '../responses.ts'
 
@@ -25,6 +27,7 @@ export async function openServer(env: Record<string, string> = {}) {
       FND_SPARE_WORKERS: '0',
       XDG_STATE_HOME: join(dir, 'state'),
       DOCKER_HOST: 'none',
+      ...withOpenHost,
       ...env,
     },
   )

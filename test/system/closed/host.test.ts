@@ -2,6 +2,7 @@
  * What an app reaches of its host, and what reaches the app's ports, with default settings. The
  * host is this test's own network, and a second namespace plays the other machines.
  */
+
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { networkInterfaces } from 'node:os'
 import { createInterface } from 'node:readline'
@@ -9,6 +10,7 @@ import { Readable } from 'node:stream'
 import { $ } from 'bun'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
+import { withClosedHost } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
@@ -83,7 +85,7 @@ beforeAll(async () => {
   const run = `#!/bin/sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\nsh -c "$HTTP_X_COMMAND" 2>&1`
   await makeServiceImage(daemon.docker, 'httpd', 'box:1', [], { '/www/cgi-bin/run': run })
   const env = { DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }
-  fnd = resources.use(await Fnd.start(env))
+  fnd = resources.use(await Fnd.start({ ...env, ...withClosedHost }))
   resources.defer(async () => void (await fnd.stop()))
   user = resources.use(
     new Workspace(fnd, {

@@ -6,7 +6,7 @@ import type { WireVolume } from '../../../src/wire/volumes.ts'
 import { bareEnv } from '../../cli/run-cli.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
-import { freePort } from '../../launcher.ts'
+import { freePort, withClosedHost } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { Section } from './section.ts'
 
@@ -18,6 +18,7 @@ interface RunOptions {
 
 export async function createNode(name: string, env: Record<string, string> = {}): Promise<Fnd> {
   return new Fnd({
+    ...withClosedHost,
     FND_NAME: name,
     FND_PEER_LISTEN: `127.0.0.1:${await freePort()}`,
     FND_SPARE_WORKERS: '0',

@@ -1,4 +1,5 @@
 /** What the reader of a recipe has: a running server, and a shell that is logged in to it. */
+
 import { expect } from 'bun:test'
 import { mkdirSync, mkdtempSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -7,6 +8,7 @@ import { $ } from 'bun'
 import { bareEnv } from '../../cli/run-cli.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
+import { withClosedHost } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { makeCerts } from '../docker/certs.ts'
 import { Daemon } from '../docker/daemon.ts'
@@ -48,7 +50,7 @@ export async function startServer({ images = [], isPlainHttp }: ServerOptions): 
   }
   const dockerHost = daemon?.host ?? 'none'
   const env = { DOCKER_HOST: dockerHost, FND_NETWORK_POOL_SIZE: '0', FND_SPARE_WORKERS: '0' }
-  const fnd = stack.use(await Fnd.start({ ...env, ...(isPlainHttp ? {} : tls) }))
+  const fnd = stack.use(await Fnd.start({ ...withClosedHost, ...env, ...(isPlainHttp ? {} : tls) }))
   // Containers outlive a node that is killed, and would keep its directory in use.
   stack.defer(() => fnd.stop('SIGKILL').then(() => daemon?.stop()))
   return Object.assign(stack.move(), { fnd, caFile: join(dir, 'ca.pem'), dockerHost })

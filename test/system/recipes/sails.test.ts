@@ -1,10 +1,12 @@
 /** Follows sails.md: a Sails app on three nodes, through a crash and a deploy. */
+
 import { expect, test } from 'bun:test'
 import { appendFileSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { cli, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, type Fnd } from '../../e2e/fnd.ts'
+import { withClosedHost } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { generated, offline, shell } from '../services/generate.ts'
 import { Page } from './page.ts'
@@ -70,7 +72,7 @@ test('visitors stay logged in and connected', async () => {
 
   const cert = join(dir, 'cert.pem')
   const tls = { FND_TLS_CERT_FILE: cert, FND_TLS_KEY_FILE: join(dir, 'key.pem') }
-  await using cluster = await LocalCluster.prepare(3, tls)
+  await using cluster = await LocalCluster.prepare(3, { ...tls, ...withClosedHost })
   for (const node of cluster.nodes) await node.start()
   await until(async () => (await statusOf(cluster.node(0))).cluster.voters.length === 3)
   const follow = (node: Fnd, script: string) =>
