@@ -34,7 +34,7 @@ function makePeers(nodeId: NodeId, credentials: Credentials, events: Events): Cl
     nodeId,
     groupId: 1,
     incarnation: `${process.pid}`,
-    commandVersion: 1,
+    commandVersion: 12,
     version: 'bench',
     credentials,
     host: '127.0.0.1',

@@ -74,6 +74,7 @@ export const coreHelpers = [
   'src/store/state/references.ts',
   'src/model/offsite.ts',
   'src/store/state/rows.ts',
+  'src/model/floor.ts',
   'src/store/state/migrate.ts',
   'src/store/state/migrations.ts',
   'src/lb/busy-cores.ts',

@@ -482,6 +482,13 @@ const other = {
     status: 409,
     message: 'This change requires a newer fnd on every node',
   },
+  'upgrade-incomplete': {
+    status: 503,
+    message:
+      'The cluster serves nothing until its upgrade is complete. Start the new fnd on every node; see: fnd nodes',
+    retryAfterS: 5,
+    help: 'A member has not started the new version since an [upgrade from an older release](../topics/clusters.md#from-an-older-release).',
+  },
   // Between nodes.
   'peer-unreachable': {
     status: 503,

@@ -19,6 +19,7 @@ import { triggerFastPath } from '../gateway/triggers.ts'
 import type { Handler } from '../http/server/response.ts'
 import { pathOf } from '../http/url.ts'
 import { clusterVersionHeader, damageHeader } from '../model/access.ts'
+import { floor } from '../model/floor.ts'
 import type { Store } from '../store/replica.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
@@ -66,7 +67,9 @@ export function makeDispatcher(deps: DispatchDeps): Handlers {
 function withMark({ state, scrubber }: Store, router: Fetch): Fetch {
   const respond = async (request: Request): Promise<Response> => {
     const response = await router(request)
-    response.headers.set(clusterVersionHeader, String(state.clusterVersion()))
+    // Clients refuse a server below the floor, but must be able to remove a dead member here.
+    const version = Math.max(state.clusterVersion(), floor.commandVersion)
+    response.headers.set(clusterVersionHeader, String(version))
     if (scrubber.hasNewDamage || scrubber.damage.length > 0) response.headers.set(damageHeader, '1')
     return response
   }

@@ -105,6 +105,7 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
 
   const onWork = (): void => ticker.wake()
   const isPaused = trackPause(store, onWork)
+  store.onTable('cluster-versions', onWork)
   const leadership = opened.use(
     new Leadership({
       queue,
@@ -115,7 +116,8 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       placement: makePlacement(store, functions, balancer),
       propose: command => proposeIfAllowed(cluster, command),
       limits: config.queue,
-      isPaused: () => isPaused() || cluster.safeMode.isOn || deps.hold.isOn,
+      isPaused: () =>
+        isPaused() || cluster.safeMode.isOn || deps.hold.isOn || cluster.gate.isBelowFloor,
       pressure,
       metrics: queueMetrics,
       onWork,

@@ -2,6 +2,7 @@
 import type { RedisReports } from '../api/functions/redis.ts'
 import { FndError } from '../base/errors.ts'
 import type { StartSpec } from '../exec/driver.ts'
+import { floor } from '../model/floor.ts'
 import type { RedisNodeDeps, RedisService } from '../redis/service.ts'
 import type { RedisReport } from '../wire/redis.ts'
 import type { WireRedisStatus } from '../wire/status.ts'
@@ -16,11 +17,13 @@ export class RedisNode implements RedisReports, AsyncDisposable {
     this.#deps = deps
     const { store, safeMode } = deps.cluster
     const update = () => {
-      if (this.#isClosed || safeMode.isOn) return
+      const isBelowFloor = store.state.clusterVersion() < floor.commandVersion
+      if (this.#isClosed || safeMode.isOn || isBelowFloor) return
       if (this.#service !== undefined) this.#service.appsChanged()
       else if (store.state.redisApps().length > 0 || store.redis.isUsed) void this.#load()
     }
     store.onTable('redis_apps', update)
+    store.onTable('cluster-versions', update)
     safeMode.onEnd(update)
     update()
   }

@@ -1,5 +1,6 @@
 /** Checks of `/readyz`, which tell load balancers whether to send calls to this node. */
 
+import type { UpgradeGate } from '../cluster/members/upgrade-gate.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { type DiskSpace, freeBytesFor } from '../health/disk.ts'
 import type { ReadyCheck } from '../model/warnings/health.ts'
@@ -12,6 +13,14 @@ export function membershipCheck(store: Store): ReadyCheck {
   if (own?.state !== 'draining' && own?.state !== 'leaving') return { name, ok: true }
   const reason = own.state === 'leaving' ? 'the node is leaving its cluster' : 'the node is drained'
   return { name, ok: false, reason, retryAfterS: 5 }
+}
+
+/** Fails below the floor, and while a cluster of one node has not migrated its rows. */
+export function upgradeChecks(gate: UpgradeGate): ReadyCheck[] {
+  if (!gate.isBelowFloor && !gate.isRaiseOverdue) return []
+  // Anybody can read the reason, so it names no node.
+  const reason = "the cluster's version has not been raised yet; see: fnd status"
+  return [{ name: 'upgrade', ok: false, reason, retryAfterS: 1 }]
 }
 
 export function diskCheck(disk: DiskSpace): ReadyCheck {

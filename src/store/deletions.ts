@@ -9,5 +9,8 @@ export function isDeletion(bytes: Uint8Array): boolean {
   if (bytes.length === 0) return true
   if (isRedisEntry(bytes)) return isRedisDeletion(bytes)
   if (isQueueEntry(bytes)) return ['cancel', 'drop', 'sweep'].includes(decodeEntry(bytes).type)
-  return stepsIn(decodeCommand(bytes)).every(({ type }) => type.endsWith('.delete'))
+  const command = decodeCommand(bytes)
+  // Below the floor, a cluster takes no deletion until its version has been raised.
+  if (command.type === 'cluster.version') return true
+  return stepsIn(command).every(({ type }) => type.endsWith('.delete'))
 }

@@ -63,7 +63,7 @@ export async function startPeer(settings: PeerSettings): Promise<TestPeer> {
   const peers = new ClusterPeers({
     groupId: 1,
     incarnation: `i${nodeId}`,
-    commandVersion: 2,
+    commandVersion: 12,
     version: '0.1.0',
     host: '127.0.0.1',
     port: 0,

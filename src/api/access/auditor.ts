@@ -43,18 +43,9 @@ export class Auditor {
     this.#callers = new Callers({ isProxy, proxyHeaders, publicUrl: '' }, clientAddress)
   }
 
-  /** False while a member runs a release without an audit log. */
+  /** False only far below the floor, where `fnd nodes rm` must work without a record. */
   get isOn(): boolean {
     return this.#deps.state.clusterVersion() >= auditVersion
-  }
-
-  /** A new or just upgraded cluster raises its version in a moment. No change may slip by then. */
-  async waitUntilOnIfUpgraded(): Promise<void> {
-    try {
-      await this.#deps.state.checkUpgrade([{ type: 'audit.record' }])
-    } catch (error) {
-      if (!(error instanceof FndError)) throw error
-    }
   }
 
   /** Throws `FndError` if the request has a malformed commit. */

@@ -189,14 +189,12 @@ export class Guard implements CallTokens {
   }
 
   async #prepare(adminRequest: AdminRequest, body: unknown): Promise<void> {
-    const { auditor } = this.#deps
-    const { scope, action, isRecordedFirst } = adminRequest.rule
+    const { scope, isRecordedFirst } = adminRequest.rule
     adminRequest.parts = { ...adminRequest.parts, body }
     if (adminRequest.app !== undefined) {
       for (const reference of referencesOf(scope, adminRequest.parts))
         adminRequest.requireOwn(reference)
     }
-    if (action !== undefined && !auditor.isOn) await auditor.waitUntilOnIfUpgraded()
     // A body can take long to arrive, and the admin token may go on without a log entry.
     const error = this.#deps.authorizer.adminValidityOf(adminRequest.identity)?.error()
     if (error !== undefined) throw error

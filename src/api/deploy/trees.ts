@@ -24,13 +24,10 @@ export function treesApi(deps: AdminDeps & { readonly bundles: Bundles }): Route
     return unproven.ids.length > 0 ? unproven : bundles.putTree(hash, [], limits)
   }
   return {
-    'GET /fnd/v1/trees': async () => {
-      await bundles.checkTreeSupport?.()
-      return jsonResponse({ bytes_max: limits.bytesMax, files_max: limits.filesMax })
-    },
+    'GET /fnd/v1/trees': () =>
+      jsonResponse({ bytes_max: limits.bytesMax, files_max: limits.filesMax }),
     'POST /fnd/v1/trees/:hash': async ({ params, request }) => {
       const hash = hashFrom(params.hash)
-      await bundles.checkTreeSupport?.()
       async function* frames(): AsyncGenerator<Uint8Array> {
         yield* bodyChunks(request)
         // Building and replicating a large tree outlasts the idle timeout.

@@ -22,7 +22,7 @@ const bundlePrefix = 'bundle:'
 
 export interface EnvironmentDeps {
   readonly state: Pick<Reads, 'clusterVersion'>
-  readonly bundles: Pick<Bundles, 'get' | 'fetch'>
+  readonly bundles: Pick<Bundles, 'get' | 'ensure'>
 }
 
 /** Gets the bundles that other nodes received, so that a deploy can read their manifests. */
@@ -33,7 +33,7 @@ export async function fetchBundles(
   for (const { image = '' } of inputs) {
     if (!image.startsWith(bundlePrefix)) continue
     // A function may name a bundle that is uploaded later.
-    await bundles.fetch?.(image.slice(bundlePrefix.length)).catch(ignoreOperational)
+    await bundles.ensure?.(image.slice(bundlePrefix.length)).catch(ignoreOperational)
   }
 }
 

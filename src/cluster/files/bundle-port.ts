@@ -11,12 +11,10 @@ export interface Bundles {
   put(hash: string, body: AsyncIterable<Uint8Array>, limits: BundleLimits): Promise<StoredBundle>
   putTree(hash: string, frames: Frames, limits: BundleLimits): Promise<Missing>
   readonly trees: TreeObjects
-  /** Rejects with `FndError` while a node of the cluster cannot store trees. */
-  checkTreeSupport?(): Promise<void>
   /** Undefined when this node does not hold the bundle. */
   get(hash: string): StoredBundle | undefined
   /** Fetches it from another node unless it is here. Rejects with `FndError`. */
-  fetch?(hash: string): Promise<unknown>
+  ensure?(hash: string): Promise<unknown>
   /**
    * Whether a deploy can skip the upload: the bundle is on this node and on a majority of the
    * voters. Rejects with `FndError` if it is on this node but cannot be replicated to a majority.

@@ -4,18 +4,17 @@
  */
 import type { Address } from '../../base/parse/address.ts'
 import * as is from '../../base/shape.ts'
+import { floor } from '../../model/floor.ts'
 import { clusterIdPattern, type PeerName } from './identity.ts'
 
 /** Protocol versions that this build speaks. A range, to allow rolling upgrades. */
-export const protocolMin = 1
+export const protocolMin = 2
 export const protocolMax = 2
-/** The first protocol version with streamed exchanges on persistent connections. */
-export const exchangesFrom = 2
 
 /** A joiner's clock may differ by this much. Certificates and tokens depend on clocks. */
 export const skewMsMax = 30_000
 
-export const purposes = ['raft', 'calls', 'stream', 'join', 'redis', 'ports'] as const
+export const purposes = ['raft', 'calls', 'join', 'redis', 'ports'] as const
 export type Purpose = (typeof purposes)[number]
 
 const isShortText = is.textUpTo(300)
@@ -88,6 +87,7 @@ export function validateHello(
   info: ConnectionInfo,
 ): Refusal | undefined {
   return (
+    checkFloor(ours, theirs) ??
     checkProtocol(ours, theirs) ??
     (theirs.purpose === 'join' ? checkJoinClock(ours, theirs) : checkMember(ours, theirs, info)) ??
     checkAddresses(ours, theirs, info)
@@ -96,6 +96,20 @@ export function validateHello(
 
 function nameOf(hello: Hello): string {
   return hello.nodeId === 0 ? 'the joining node' : `node ${hello.nodeId}`
+}
+
+function checkFloor(ours: Hello, theirs: Hello): Refusal | undefined {
+  if (theirs.commandVersion >= floor.commandVersion) return undefined
+  const advice =
+    theirs.purpose === 'join'
+      ? `Install fnd ${ours.version} on it.`
+      : `Either upgrade every node to fnd ${floor.release} first, or stop all nodes and then start ` +
+        `fnd ${ours.version} on each.`
+  return refusal(
+    'wrong-protocol',
+    `fnd ${theirs.version} on ${nameOf(theirs)} is too old to connect to fnd ${ours.version} on ` +
+      `${nameOf(ours)}, which needs peers of ${floor.release} or later. ${advice}`,
+  )
 }
 
 function checkProtocol(ours: Hello, theirs: Hello): Refusal | undefined {

@@ -18,7 +18,6 @@ import { noHandlerError } from './handlers.ts'
 import { type Hello, protocolMax, protocolMin, type Refusal } from './hello.ts'
 import type { WipeNotice } from './notice.ts'
 import { PortLinks } from './port-links.ts'
-import * as protocol1Streams from './protocol1/streams.ts'
 import { pongFrame, RaftLink } from './raft-link.ts'
 import { download, transferHandlers, upload } from './transfers.ts'
 import { type Credentials, type Link, PeerListener } from './transport.ts'
@@ -44,8 +43,6 @@ export interface PeersOptions
   /** Returns the `host:port` at which peers reach this node, given the bound port. */
   readonly advertise: (port: number) => string
   readonly wallMs: () => number
-  /** The newest protocol version to offer. */
-  readonly protocolMax?: number
   /** Uniform in [0, 1). */
   readonly random: () => number
   readonly handlers: PeerHandlers
@@ -138,7 +135,7 @@ export class ClusterPeers implements Peers {
     this.#self = {
       hello: () => ({
         protocolMin,
-        protocolMax: options.protocolMax ?? protocolMax,
+        protocolMax,
         clusterId,
         nodeId,
         groupId,
@@ -215,15 +212,14 @@ export class ClusterPeers implements Peers {
 
   async upload(to: NodeId, method: string, head: unknown, body: AsyncIterable<Uint8Array>) {
     const { transfers: link } = this.#requirePeer(to)
-    if (await link.connect())
-      return await upload({ link, peerName: `node ${to}` }, method, head, body)
-    return await protocol1Streams.upload(this.#protocol1Target(to), method, head, body)
+    await link.connect()
+    return await upload({ link, peerName: `node ${to}` }, method, head, body)
   }
 
   async download(to: NodeId, method: string, head: unknown) {
     const { transfers: link } = this.#requirePeer(to)
-    if (await link.connect()) return await download({ link, peerName: `node ${to}` }, method, head)
-    return await protocol1Streams.download(this.#protocol1Target(to), method, head)
+    await link.connect()
+    return await download({ link, peerName: `node ${to}` }, method, head)
   }
 
   /** Calls a function on a peer. Undefined if the link is not usable now. */
@@ -289,10 +285,6 @@ export class ClusterPeers implements Peers {
     const peer = this.#peers.get(id)
     if (peer === undefined) throw unreachable(`node ${id}`, 'it is not a member')
     return peer
-  }
-
-  #protocol1Target(id: NodeId): protocol1Streams.StreamTarget {
-    return { self: this.#self, nodeId: id, address: this.#requirePeer(id).raft.address }
   }
 
   #add(id: NodeId, address: string): Peer {
@@ -410,9 +402,7 @@ export class ClusterPeers implements Peers {
     if (hello.purpose === 'raft') this.#serveMessages(link, from)
     else if (hello.purpose === 'redis') this.channels.serve(link, from)
     else if (hello.purpose === 'ports') this.portLinks.serve(link, from)
-    else if (hello.purpose === 'calls') {
-      serveCalls({ from, handlers, exchanges: this.#exchanges, onBug }, link)
-    } else protocol1Streams.serveStream({ from, handlers, onBug }, link)
+    else serveCalls({ from, handlers, exchanges: this.#exchanges, onBug }, link)
   }
 
   #serveMessages(link: Link, from: NodeId): void {

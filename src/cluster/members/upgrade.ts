@@ -4,7 +4,9 @@
  * supports a higher one, and it never decreases.
  */
 import { FndError } from '../../base/errors.ts'
+import { floor } from '../../model/floor.ts'
 import type { Node } from '../../model/objects.ts'
+import type { Warning } from '../../model/warnings/health.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
 import type { Feature } from '../../store/state/features.ts'
 import { buildOf, buildText } from './build.ts'
@@ -40,6 +42,26 @@ export function outdatedNodes(needed: number, nodes: readonly Versions[]): Versi
   return nodes.filter(node => node.commandVersion < needed && node.state !== 'replaced')
 }
 
+export function isOnlyMember(id: NodeId, view: Pick<UpgradeView, 'conf' | 'nodes'>): boolean {
+  const ids = [...membersOf(view.conf), ...view.nodes.map(node => node.id)]
+  return ids.includes(id) && ids.every(one => one === id)
+}
+
+/** Names the members that keep the cluster below the floor; undefined if none does. */
+export function belowFloorWarning(nodes: readonly Versions[]): Warning | undefined {
+  const older = outdatedNodes(floor.commandVersion, nodes).map(describeNode)
+  if (older.length === 0) return undefined
+  return {
+    code: 'upgrade-incomplete',
+    message: `the cluster serves nothing until every member runs fnd ${floor.release} or later`,
+    hint: `start this version on ${older.join(', ')}, or remove a dead member with: fnd nodes rm --force`,
+  }
+}
+
+function describeNode(node: Versions): string {
+  return `node ${node.id} (${node.name}, fnd ${buildText(node)})`
+}
+
 /** Returns the error for a change whose features the cluster cannot use yet; else undefined. */
 export function upgradeRefusal(
   features: readonly Feature[],
@@ -49,9 +71,7 @@ export function upgradeRefusal(
   if (unmet.length === 0) return undefined
   const names = [...new Set(unmet.map(({ name }) => name))].slice(0, featuresNamedMax).join(', ')
   const needed = unmet.reduce((max, { since }) => Math.max(max, since), 0)
-  const older = outdatedNodes(needed, nodes).map(
-    node => `node ${node.id} (${node.name}, fnd ${buildText(node)})`,
-  )
+  const older = outdatedNodes(needed, nodes).map(describeNode)
   const advice =
     older.length > 0
       ? `Upgrade ${older.join(', ')} and retry.`

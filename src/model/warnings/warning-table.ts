@@ -391,6 +391,11 @@ const cluster = {
       'The nodes run different builds of fnd. For the first hour, it changes the exit code only with `--strict`.',
     remedy: 'Finish the upgrade.',
   },
+  'upgrade-incomplete': {
+    meaning:
+      'The cluster serves nothing, because a member has not started the new version since an [upgrade from an older release](../topics/clusters.md#from-an-older-release).',
+    remedy: 'Start the new version there, or remove a dead member with `fnd nodes rm --force`.',
+  },
   'clock-skew': {
     meaning:
       'The clocks of two nodes differ by more than 2 s. The warning names the node whose clock is further from those of the majority.',

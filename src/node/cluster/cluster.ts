@@ -6,7 +6,7 @@
 import { type BackupCollector, type Backups, makeBackups } from '../../backup/backup.ts'
 import { shareWaitingFiles } from '../../backup/waiting-files.ts'
 import { assert, ignoreOperational, type StartError } from '../../base/errors.ts'
-import { pollUntil } from '../../base/time/wait.ts'
+import { pollUntil, withTimeout } from '../../base/time/wait.ts'
 import type { ReplicatedBodies } from '../../cluster/files/bodies.ts'
 import { Announcer } from '../../cluster/members/announcer.ts'
 import type { WipeDetector } from '../../cluster/members/data-directory/wipe-detector.ts'
@@ -52,7 +52,10 @@ export interface ClusterNode extends ClusterParts, AsyncDisposable {
   useVolumes(volumes: LazyVolumes): void
   /** Publishes the URL of the HTTP API to the cluster, once its port is open. */
   announce(apiPort: number): void
-  /** Lets a sole voter elect itself, so that its first clients do not find it without a leader. */
+  /**
+   * Lets a sole voter elect itself, so that its first clients do not find it without a leader. A
+   * cluster of one node also migrates its rows.
+   */
   waitForOwnElection(): Promise<void>
   /** Does nothing unless this node is the leader and another voter can take over. */
   transferLeadership(): Promise<void>
@@ -159,11 +162,13 @@ function backupsOf(node: ConnectedMember, later: LaterParts): ClusterNode['backu
 }
 
 /** The vote must reach the disk. Calls need no leader, so a full or stalled disk ends the wait. */
-async function waitForOwnElection({ clock, store }: ConnectedMember): Promise<void> {
+async function waitForOwnElection({ clock, store, gate }: ConnectedMember): Promise<void> {
   const { member, identity } = store
   if (!isOnlyVoter(member.status().confState, identity.nodeId)) return
   const isOver = () => member.role === 'leader' || member.isDiskFull
   await pollUntil(clock, isOver, { pollMs: 1, timeoutMs: 5000 })
+  if (member.isDiskFull) return
+  await withTimeout(clock, gate.raiseIfAlone().catch(ignoreOperational), 5000)
 }
 
 async function transferLeadership(store: Store, members: Members): Promise<void> {

@@ -76,7 +76,6 @@ export function connectMember(
   const joins: JoinServer = makeJoins({ store, ca, keys, peers, linearize, log })
   opening.defer(() => joins.stop())
   const files = opening.use(openFiles({ clock, dataDir, store, peers, handlers, damage, log }))
-  const { bundles: replicator } = files
 
   // A full disk keeps this node from leading, and may do the same to the others.
   const whyLeaderless = () =>
@@ -93,7 +92,7 @@ export function connectMember(
   handlers.register(snapshots.handlers())
   handlers.register({ calls: members.calls })
   handlers.register({ calls: forwarder.calls })
-  const gate: UpgradeGate = new UpgradeGate({ clock, store, peers, replicator, readBarrier })
+  const gate: UpgradeGate = new UpgradeGate({ clock, store, peers, readBarrier })
   const forward = (command: Command) =>
     local.wipe.isWiped ? Promise.reject(new FndError('node-wiped')) : forwarder.propose(command)
   const state = gate.stateWith(async command => {

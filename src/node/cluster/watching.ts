@@ -39,6 +39,7 @@ export function watchPeers(opening: AsyncDisposableStack, node: ConnectedMember)
     openFence({ config, log, store, ca, peers, handlers, onExpelled: stopRequest.resolve }),
   )
   problems.add(() => fence.problems())
+  problems.add(() => [node.gate.floorWarning ?? []].flat())
 }
 
 /** Looks for damaged rows, and repairs them from a peer. */

@@ -2,7 +2,12 @@
 
 import type { NodeReports } from '../../api/cluster/node.ts'
 import type { ReadyCheck } from '../../model/warnings/health.ts'
-import { diskCheck, dockerCheck, membershipCheck } from '../../status/ready-checks.ts'
+import {
+  diskCheck,
+  dockerCheck,
+  membershipCheck,
+  upgradeChecks,
+} from '../../status/ready-checks.ts'
 import { makeReports, metricSources } from '../status/reports.ts'
 import { type NodeStatus, openStatus } from '../status/status.ts'
 import type { Workloads } from './workloads.ts'
@@ -37,6 +42,7 @@ export function openReporting(opening: AsyncDisposableStack, node: Workloads): R
   metrics.watch(metricSources({ cluster, exec, disk: status.disk, scale, balancing }))
   lifecycle.addReadyCheck(() => cluster.wipe.readyChecks())
   lifecycle.addReadyCheck(() => cluster.safeMode.readyChecks())
+  lifecycle.addReadyCheck(() => upgradeChecks(cluster.gate))
   lifecycle.addReadyCheck(() => membershipCheck(store))
   lifecycle.addReadyCheck(() => diskCheck(status.disk))
   lifecycle.addReadyCheck(() => dockerCheck(exec))

@@ -11,11 +11,13 @@ import type { Config } from '../../config/config.ts'
 import { announceServer } from '../../config/local-servers.ts'
 import { Callers } from '../../gateway/forwarded.ts'
 import { clientAddress } from '../../http/server/request.ts'
+import type { Handler } from '../../http/server/response.ts'
 import type { Listener } from '../../http/server/server.ts'
 import { openOffsite } from '../../offsite/open.ts'
 import { openUsage } from '../../status/usage.ts'
 import { openWebhook } from '../../webhook/open.ts'
 import { makeHandlers } from '../api.ts'
+import { refusingBelowFloor } from '../below-floor.ts'
 import type { Handlers } from '../dispatch.ts'
 import { writeUnlessFull } from '../full-disk.ts'
 import { type Listen, openListener } from '../listener.ts'
@@ -80,11 +82,17 @@ function finishInterruptedDeploys(node: Reporting): Disposable {
 export function listenForClients(node: Api, listen: Listen | undefined): Promise<Listener> {
   const { config, log, tls, addresses, accessLog, virtualIp } = node
   const { balancing, lifecycle, adminPorts, served } = node
+  const guard = (handler: Handler) => refusingBelowFloor(node.cluster.gate, handler)
   return openListener({
     config,
     log,
     tls,
-    handlers: { ...served, main: virtualIp.around(balancing.webSockets.around(served.main)) },
+    handlers: {
+      ...served,
+      main: virtualIp.around(balancing.webSockets.around(guard(served.main))),
+      admin: guard(served.admin),
+      console: guard(served.console),
+    },
     adminPorts,
     addresses,
     accessLog,
@@ -102,7 +110,6 @@ export function beginWork(opening: AsyncDisposableStack, node: Api, server: List
   virtualIp.start({ cluster, metrics, log, readyChecks })
 
   const { url } = server
-  listening.resolve(ownUrlsOf(config, url))
   cluster.announce(server.port)
   const { adminUrl } = adminPorts
   const record = { url, adminUrl, dataDir: config.dataDir, pid: process.pid }
@@ -110,9 +117,15 @@ export function beginWork(opening: AsyncDisposableStack, node: Api, server: List
     announceServer(config.stateDir, record),
   )
   if (forget !== undefined) opening.defer(forget)
-  exec.loadFunctions()
-  rollouts.start()
-  survivors.start()
+  const { floorWarning } = cluster.gate
+  if (floorWarning && cluster.wasMember) log.warn(`${floorWarning.message}; ${floorWarning.hint}`)
+  cluster.gate.whenAtFloor(() => {
+    if (lifecycle.isStopping) return
+    listening.resolve(ownUrlsOf(config, url))
+    exec.loadFunctions()
+    rollouts.start()
+    survivors.start()
+  })
   void volumes.whenLoaded().then(() => {
     handlers.isStarting = false
   })

@@ -93,7 +93,7 @@ export function joinOptions(
     apiUrl: 'http://127.0.0.1:8090',
     address: '127.0.0.1:8091',
     version: '0.1.0',
-    commandVersion: 2,
+    commandVersion: 12,
     wallMs: () => Date.now(),
     onProgress: step => steps.push(step),
     timeoutMs: 20_000,

@@ -19,7 +19,7 @@ const hello: Hello = {
   nodeId: 1,
   groupId: 1,
   incarnation: 'x',
-  commandVersion: 2,
+  commandVersion: 12,
   version: '0.1.0',
   address: '10.0.0.1:8081',
   wallMs: 5,

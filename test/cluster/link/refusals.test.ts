@@ -43,7 +43,7 @@ interface Caller {
   readonly credentials?: Credentials
   readonly hello?: Partial<Hello>
   readonly nodeId?: number
-  readonly purpose?: 'raft' | 'calls' | 'stream'
+  readonly purpose?: 'raft' | 'calls'
 }
 
 /** Sends a hello as node 2, unless overridden. */
@@ -59,7 +59,7 @@ async function callAs(peer: TestPeer, caller: Caller = {}): Promise<DialResult> 
       nodeId: 2,
       groupId: 1,
       incarnation: 'x',
-      commandVersion: 2,
+      commandVersion: 12,
       version: '0.1.0',
       address: '127.0.0.1:9',
       ...caller.hello,
@@ -162,6 +162,16 @@ describe('an incoming peer is refused', () => {
     expect(reasonOf(await callAs(peer, { hello: young }))).toEndWith('upgrade node 1.')
   })
 
+  test('when its release is below the floor, with what to do', async () => {
+    const peer = await start()
+    const old = { protocolMin: 1, protocolMax: 1, version: '0.8.0', commandVersion: 11 }
+    expect(reasonOf(await callAs(peer, { hello: old }))).toBe(
+      'fnd 0.8.0 on node 2 is too old to connect to fnd 0.1.0 on node 1, which needs peers of ' +
+        '0.9.0 or later. Either upgrade every node to fnd 0.9.0 first, or stop all nodes and ' +
+        'then start fnd 0.1.0 on each.',
+    )
+  })
+
   test('when it belongs to another Raft group', async () => {
     const peer = await start()
     expect(reasonOf(await callAs(peer, { hello: { groupId: 2 } }))).toContain(
@@ -252,7 +262,7 @@ describe('invalid bytes', () => {
 
   test('after the hello close only that connection', async () => {
     const peer = await start()
-    const purposes = ['raft', 'calls', 'stream'] as const
+    const purposes = ['raft', 'calls'] as const
     const kinds = Object.values(frameKinds)
     const sendInvalid = async (purpose: (typeof purposes)[number], bytes: Uint8Array) => {
       const dialed = await callAs(peer, { purpose })
@@ -328,7 +338,6 @@ test('a member that violates the protocol is named and disconnected', async () =
   const wrong: [string, Uint8Array][] = [
     ['an unknown kind of frame, 99', Buffer.from([1, 0, 0, 0, 99])],
     ['a malformed request', makeFrame(frameKinds.open, new Uint8Array(3))],
-    ['a malformed request', makeFrame(frameKinds.request, new Uint8Array(9))],
     ['a malformed request', makeFrame(frameKinds.joined)],
   ]
   const peer = await start()

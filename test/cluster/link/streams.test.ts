@@ -1,16 +1,8 @@
 import { afterEach, describe, expect, test } from 'bun:test'
 import { FndError } from '../../../src/base/errors.ts'
-import { createCa } from '../../../src/cluster/join/certificates.ts'
 import type { PeerHandlers } from '../../../src/cluster/link/types.ts'
 import { until } from '../../until.ts'
-import {
-  introduce,
-  isConnectedToAll,
-  startCluster,
-  startPeer,
-  stopAll,
-  type TestPeer,
-} from '../harness.ts'
+import { startCluster, stopAll, type TestPeer } from '../harness.ts'
 
 let running: readonly TestPeer[] = []
 
@@ -265,28 +257,4 @@ describe('uploads', () => {
     expect(await upload).toBe(sentBytes)
     expect(second.bugs).toEqual([])
   })
-})
-
-test('calls and transfers work both ways with a node of the previous protocol', async () => {
-  const handlers: Partial<PeerHandlers> = {
-    calls: { size: async (_call, body) => ({ head: body.length }) },
-    uploads: { file: async (_call, body) => await hashOf(body) },
-    downloads: { file: async () => ({ head: 'h', body: new Flow().source(3 * mib) }) },
-  }
-  const ca = await createCa('test', Date.now())
-  const old = await startPeer({ authority: ca, nodeId: 1, handlers, protocolMax: 1 })
-  const young = await startPeer({ authority: ca, nodeId: 2, handlers })
-  running = [old, young]
-  introduce(running)
-  await until(() => running.every(isConnectedToAll))
-  const hash = await hashOf(new Flow().source(3 * mib))
-  for (const [from, to] of [[old, 2] as const, [young, 1] as const]) {
-    expect(await from.peers.upload(to, 'file', {}, new Flow().source(3 * mib))).toBe(hash)
-    const { head, body } = await from.peers.download(to, 'file', {})
-    expect([head, await hashOf(body)]).toEqual(['h', hash])
-    const size = (bytes: number) => from.peers.call(to, 'size', {}, { body: new Uint8Array(bytes) })
-    expect((await size(mib)).head).toBe(mib)
-    expect((await failureOf(size(10 * mib))).code).toBe('request-too-large')
-    expect((await failureOf(from.peers.call(to, 'other', {}))).code).toBe('peer-method-unknown')
-  }
 })

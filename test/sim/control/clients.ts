@@ -59,9 +59,8 @@ export class ControlClients {
     await state.propose({ type: 'secrets.update', ...scope, atMs: 1, set, unset: [] })
   }
 
-  async deploy({ state, gate, replicator, clock }: Plane): Promise<void> {
+  async deploy({ state, replicator, clock }: Plane): Promise<void> {
     const hash = `sha256-${++this.#names}`
-    await gate.bundles.checkTreeSupport?.()
     await replicator.kind.store(hash, { bytes: 0, chunks: noChunks() })
     await replicator.replicate(hash)
     // The voters may change during the trial start.

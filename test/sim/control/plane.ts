@@ -3,7 +3,7 @@
 import pino from 'pino'
 import { assert, type FndError } from '../../../src/base/errors.ts'
 import type { TimerClock } from '../../../src/base/time/clock.ts'
-import { bundleKind, ReplicatedBundles } from '../../../src/cluster/files/bundles.ts'
+import { bundleKind } from '../../../src/cluster/files/bundles.ts'
 import { openFileControl } from '../../../src/cluster/files/control.ts'
 import { FileReplicator } from '../../../src/cluster/files/replicator.ts'
 import { Forwarder } from '../../../src/cluster/forward.ts'
@@ -97,8 +97,7 @@ export function openPlane(
   const files = openFileControl({ ...common, replicators: [replicator] })
   const whyLeaderless = (): FndError => members.whyLeaderless()
   const readBarrier = new ReadConsistency({ ...common, member, whyLeaderless })
-  const bundles = new ReplicatedBundles(store.bundles, replicator)
-  const gate: UpgradeGate = new UpgradeGate({ ...common, replicator: bundles, readBarrier })
+  const gate: UpgradeGate = new UpgradeGate({ ...common, readBarrier })
   const forwarder: Forwarder = new Forwarder({
     ...common,
     whyLeaderless,

@@ -9,6 +9,7 @@ import { assert, ignoreOperational } from '../../../src/base/errors.ts'
 import { onFault } from '../../../src/base/faults.ts'
 import { makeKeyPair } from '../../../src/cluster/join/certificates.ts'
 import { ownerOf } from '../../../src/keys/reseal.ts'
+import { floor } from '../../../src/model/floor.ts'
 import { givenCountsOf } from '../../../src/model/services/process-types.ts'
 import type { NodeId } from '../../../src/raft/core/types.ts'
 import type { Machines } from '../../../src/store/machine.ts'
@@ -120,7 +121,7 @@ export class ControlSimulation implements ControlWorld, Disposable {
 
   #found(): void {
     const { state } = this.oracle
-    const commandVersion = this.#prng.between(5, ownCommandVersion)
+    const commandVersion = this.#prng.between(floor.commandVersion, ownCommandVersion)
     while (this.hosts.size < this.cluster.options.firstNodes) {
       const id = this.#addNode(commandVersion)
       this.#await(() => (state.node(id) ? undefined : `node ${id} has not joined`))

@@ -50,7 +50,7 @@ async function run(spec: Spec): Promise<void> {
     report({ kind: 'listening', port: peer.peers.port })
     return await new Promise(() => undefined)
   }
-  const numbers = { nodeId: 2, groupId: 1, commandVersion: 2, protocolMin, protocolMax }
+  const numbers = { nodeId: 2, groupId: 1, commandVersion: 12, protocolMin, protocolMax }
   const texts = { clusterId: 'test', incarnation: 'x', version: '0.1.0', address: spec.own }
   const self = { credentials: () => credentials, wallMs, hello: () => ({ ...numbers, ...texts }) }
   const dialed: DialResult = await dial(self, {

@@ -1,16 +1,18 @@
 /**
- * The two promises to the users of each release: their programs keep working, and their data opens
- * whole. The released binary writes the data and gives the expected results.
+ * The two promises: the programs of the last release keep working, and the data of every release
+ * opens whole. The released binary writes the data and gives the expected results.
  */
-import { beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
 import { RedisClient } from 'bun'
+import { floor } from '../../../src/model/floor.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { enqueue, stateOf, waitForResult } from '../../e2e/queued.ts'
 import { ledgerFiles } from '../../volumes/ledger.ts'
 import { commandsOf, routesOf } from './interface.ts'
 import { binaryOf, type Release } from './releases.ts'
+import { startOldCluster } from './stopped-cluster.ts'
 
 const env = { FND_SPARE_WORKERS: '0' }
 const files = {
@@ -116,7 +118,9 @@ async function checkOfObjects(server: Fnd): Promise<Check> {
   return async later => expect(await read(later)).toMatchObject(stored)
 }
 
-async function checkInterface(release: Release, current: ReadonlySet<string>): Promise<void> {
+async function checkInterface(release: Release): Promise<void> {
+  await using later = await Fnd.start(env)
+  const current = new Set([...(await commandsOf(binary)), ...(await routesOf(later.url))])
   const old = await binaryOf(release)
   await using server = new Fnd(env)
   await server.start(old)
@@ -150,7 +154,7 @@ async function checkData(release: Release): Promise<void> {
   await server.start()
   for (const check of checks) await check(server)
   expect(await codesOf(binary)).toEqual(codes)
-  expect(await codesOf(old)).toEqual(codes)
+  if (isSupported(release)) expect(await codesOf(old)).toEqual(codes)
   await server.stop()
 
   await using restored = new Fnd(env)
@@ -160,21 +164,40 @@ async function checkData(release: Release): Promise<void> {
   for (const check of checks) await check(restored)
 }
 
+/**
+ * All nodes die at once. Two of them have applied none of the entries, so their state hashes show
+ * whether this fnd replays them with the results that the release had on the first node.
+ */
+async function checkStoppedCluster(release: Release): Promise<void> {
+  await using old = await startOldCluster(release)
+  const { cluster } = old
+  const checks = await fill(cluster.node(0), release)
+  await old.crash()
+  await Promise.all(cluster.nodes.map(node => node.start()))
+  await old.waitUntilUpgraded(cluster.nodes)
+  await cluster.waitUntilConverged()
+  for (const node of cluster.nodes) {
+    for (const check of checks) await check(node)
+    expect(node.logText()).not.toMatch(/damaged|repaired|"level":(50|60|"error"|"fatal")/)
+  }
+}
+
+function isSupported({ commandVersion }: Release): boolean {
+  return commandVersion >= floor.commandVersion
+}
+
 /** Several files share the releases, because building all of them takes too long for one job. */
 export function testPromisesOf(releases: readonly Release[]): void {
   setDefaultTimeout(600_000)
-  let current: ReadonlySet<string>
-
-  beforeAll(async () => {
-    await using server = await Fnd.start(env)
-    current = new Set([...(await commandsOf(binary)), ...(await routesOf(server.url))])
-  })
-
   describe.each([...releases])('$commit', release => {
-    test('its commands, options, routes and fields still exist', () =>
-      checkInterface(release, current))
+    if (isSupported(release)) {
+      test('its commands, options, routes and fields still exist', () => checkInterface(release))
+    }
 
     test('its data directory and its backup open whole, and its scripts still work', () =>
       checkData(release))
+
+    test('its stopped cluster opens whole, with unapplied entries and queued calls', () =>
+      checkStoppedCluster(release))
   })
 }

@@ -9,10 +9,7 @@ import { systemClock } from '../../../base/time/clock.ts'
 import { withTimeout } from '../../../base/time/wait.ts'
 import type { NodeId } from '../../../raft/core/types.ts'
 import { dial, type LocalNode, unreachable } from '../connection.ts'
-import { frameKinds } from '../frames.ts'
-import { exchangesFrom, type Hello } from '../hello.ts'
 import { MethodCall, type MethodResponse, MethodServer, type MethodServerDeps } from '../methods.ts'
-import { Protocol1Calls, protocol1Request } from '../protocol1/calls.ts'
 import type { Link } from '../transport.ts'
 import { type Service, services } from './exchange-frames.ts'
 import { type IncomingRequestHandler, IncomingRequests } from './requests-in.ts'
@@ -21,7 +18,6 @@ import { OutgoingRequests, type PeerRequest, type PendingRequest } from './reque
 export const callTimeoutMsDefault = 10_000
 const readGraceMs = 100
 
-/** Only nodes of protocol 1 send frames near this size. */
 const frameBytesMax = 10 * 1024 * 1024
 
 /** Limit of the bytes queued for a slow peer or network. */
@@ -43,9 +39,7 @@ export class CallLink {
   #link: Link | undefined
   readonly #opening = new SingleFlight(() => this.#open())
   #isStopped = false
-  /** Undefined for a peer of protocol 1. */
   #requests: OutgoingRequests | undefined
-  #methodCalls: OutgoingRequests | Protocol1Calls | undefined
 
   constructor(options: CallLinkOptions) {
     this.#options = options
@@ -68,7 +62,7 @@ export class CallLink {
     if (link.pendingBytes > queueBytesMax) {
       throw unreachable(this.#peerName, 'too many requests are queued for it')
     }
-    const sent = link.isOpen ? this.#methodCalls?.call(call) : undefined
+    const sent = link.isOpen ? this.#requests?.call(call) : undefined
     if (sent === undefined) throw unreachable(this.#peerName, 'the connection was lost')
     const sentMs = performance.now()
     const cancelTimeout = systemClock.after(deadlineMs - sentMs, () => {
@@ -93,10 +87,8 @@ export class CallLink {
     return this.#requests?.request(service, request)
   }
 
-  /** Resolves once connected, with whether the peer supports exchanges. */
-  async connect(): Promise<boolean> {
+  async connect(): Promise<void> {
     if (this.#link === undefined) await this.#openBefore(performance.now() + callTimeoutMsDefault)
-    return this.#requests !== undefined
   }
 
   /** Closes the connection, which fails all pending requests. */
@@ -129,39 +121,35 @@ export class CallLink {
   async #open(): Promise<Link> {
     if (this.#isStopped) throw unreachable(this.#peerName, 'this node is stopping')
     const { self, nodeId, address } = this.#options
-    const onReady = (link: Link, hello: Hello) => this.#attach(link, hello)
+    const onReady = (link: Link) => this.#attach(link)
     const dialed = await dial(self, { address: address(), nodeId, purpose: 'calls', onReady })
     if (!dialed.ok) throw unreachable(this.#peerName, dialed.reason)
     return dialed.link
   }
 
-  #attach(link: Link, hello: Hello): void {
+  #attach(link: Link): void {
     if (this.#isStopped) return link.destroy()
     const onReady = this.#options.onReady ?? (() => undefined)
-    const requests =
-      Math.min(hello.protocolMax, this.#options.self.hello().protocolMax) < exchangesFrom
-        ? undefined
-        : new OutgoingRequests(link, this.#peerName, isUnresponsive => onReady(!isUnresponsive))
+    const requests = new OutgoingRequests(link, this.#peerName, isUnresponsive =>
+      onReady(!isUnresponsive),
+    )
     this.#link = link
     link.onProtocolError = this.#options.onProtocolError
     this.#requests = requests
-    const methodCalls = requests ?? new Protocol1Calls(link, this.#peerName)
-    this.#methodCalls = methodCalls
     link.reader.sizeMax = frameBytesMax
     link.end = {
       frame: (kind, payload) => {
-        if (!methodCalls.receive(kind, payload)) link.reject('an unexpected frame')
+        if (!requests.receive(kind, payload)) link.reject('an unexpected frame')
       },
-      drained: () => requests?.drained(),
+      drained: () => requests.drained(),
       closed: reason => {
         this.#link = undefined
         this.#requests = undefined
-        this.#methodCalls = undefined
-        if (requests !== undefined) onReady(false)
-        methodCalls.closed(reason ?? 'it closed the connection')
+        onReady(false)
+        requests.closed(reason ?? 'it closed the connection')
       },
     }
-    if (requests !== undefined) onReady(true)
+    onReady(true)
   }
 }
 
@@ -184,9 +172,7 @@ export function serveCalls(deps: CallServerDeps, link: Link): void {
       exchanges.drained()
     },
     frame: (kind, payload) => {
-      const isOld = kind === frameKinds.request && payload.length >= 4
-      if (isOld) methods.serve(protocol1Request(link, payload))
-      else if (!exchanges.receive(kind, payload)) link.reject('a malformed request')
+      if (!exchanges.receive(kind, payload)) link.reject('a malformed request')
     },
   }
 }
