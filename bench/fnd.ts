@@ -127,10 +127,11 @@ export function deployFrom(
   name: string,
   source: string,
   flags: readonly string[] = [],
+  client = binary,
 ): Deployed {
   const file = join(dir, `${name}.ts`)
   writeFileSync(file, source)
-  const run = Bun.spawnSync([binary, 'deploy', file, '--app', 'bench', '--json', ...flags], {
+  const run = Bun.spawnSync([client, 'deploy', file, '--app', 'bench', '--json', ...flags], {
     env: environment,
     cwd: dir,
   })

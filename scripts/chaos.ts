@@ -77,10 +77,7 @@ async function runCalls(cluster: Cluster, nodes: number): Promise<string> {
 }
 
 async function runRolling(cluster: Cluster, nodes: number): Promise<string> {
-  // The first release closes its port before a load balancer notices that it stops, so the manual
-  // says to take such a node out first.
-  const withdrawsNodes = values.from === 'ae7da61'
-  const verdict = await rollingRestart(cluster, Number(values.rate), { withdrawsNodes })
+  const verdict = await rollingRestart(cluster, Number(values.rate))
   const coldStarts = values.from === undefined ? verdict.coldStarts : 0
   if (verdict.violations.size + coldStarts > 0) process.exitCode = 1
   return `restart of ${nodes} nodes: ${describe(verdict)}`

@@ -9,7 +9,7 @@ import {
   replay,
 } from '../test/system/operator/explore.ts'
 import type { Setup, Step } from '../test/system/operator/steps.ts'
-import { binaryOf, releaseOf } from '../test/system/upgrade/releases.ts'
+import { binaryOf, lastRelease } from '../test/system/upgrade/releases.ts'
 import { stopDescendants } from './testing/descendants.ts'
 
 const usage = `npm run operator -- [options]
@@ -50,7 +50,7 @@ process.on('SIGTERM', () => {
 })
 
 const sites = values.sites.split(',')
-const formerProgram = await binaryOf(releaseOf('d661c39'))
+const formerProgram = await binaryOf(lastRelease)
 const times = new Map<string, number[]>()
 let stepCount = 0
 

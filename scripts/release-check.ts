@@ -14,7 +14,7 @@ import { $ } from 'bun'
 import type { Figure } from '../bench/figures.ts'
 import { table } from '../bench/fnd.ts'
 import { version } from '../package.json' with { type: 'json' }
-import { allReleases, binaryOf } from '../test/system/upgrade/releases.ts'
+import { binaryOf, lastRelease } from '../test/system/upgrade/releases.ts'
 import {
   dueSteps,
   type Outcome,
@@ -68,7 +68,6 @@ async function runScript(command: string, log: string, env = {}): Promise<Outcom
 async function runBenchmark(step: Step, headlines: RegExp, prefix: string): Promise<Outcome> {
   const { command, mustMeetTargets } = step
   const builds = mustMeetTargets ? (['current'] as const) : (['current', 'previous'] as const)
-  const lastRelease = allReleases.at(-1) ?? fail('There is no earlier release.')
   const binaries = { current: join(root, 'dist/fnd'), previous: await binaryOf(lastRelease) }
   const figures = { current: [] as Figure[], previous: [] as Figure[] }
   for (let run = 1; run <= runsPerBuild; run += 1) {

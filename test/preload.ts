@@ -35,8 +35,8 @@ globalThis.fetch = new Proxy(fetch, {
   async apply(send, _this, [input, init]: Parameters<typeof fetch>) {
     const response = await send(input, init)
     const isJson = response.headers.get('content-type')?.startsWith('application/json')
-    // Functions, mocks and the first releases show no version.
-    if (isJson && versionShownBy(response)) {
+    // Functions and the first releases show no version.
+    if (isJson && versionShownBy(response) && response.headers.get('server') !== 'mock') {
       recordWhenRead(init?.method ?? (input instanceof Request ? input.method : 'GET'), response)
     }
     return response

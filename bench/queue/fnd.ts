@@ -58,7 +58,8 @@ export async function startFnd(members: number, roundTripMs = 0, program = binar
   const env = { FND_URL: leader.url, FND_TOKEN: leader.token }
   // The instances must outlast the turns of another side.
   const flags = ['--max-waiting', '2000000', '--idle-timeout', '3600']
-  const deploy = (name: string) => deployFrom(leader.dir, env, name, helloSource, flags).fn_id
+  const deploy = (name: string) =>
+    deployFrom(leader.dir, env, name, helloSource, flags, program).fn_id
   const fnIds = { kept: deploy('kept'), run: deploy('run'), sync: deploy('sync') }
   const headers = {
     run: { 'fn-invoke-type': 'detached' },

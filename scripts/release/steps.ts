@@ -2,7 +2,7 @@
 import { faultNames as callFaultNames } from '../../test/system/chaos/calls/faults.ts'
 import { faultNames } from '../../test/system/chaos/nemesis.ts'
 import { hostChecks } from '../../test/system/hosts/checks.ts'
-import { allReleases } from '../../test/system/upgrade/releases.ts'
+import { lastRelease } from '../../test/system/upgrade/releases.ts'
 import { fallbacks } from './fallbacks.ts'
 
 export interface Step {
@@ -49,10 +49,10 @@ export const steps: readonly Step[] = [
     command: 'scripts/test-offline.ts ./test/system/compose/comparison/compare.drill.ts',
   },
   ...['admin', 'injection'].map(soak),
-  ...allReleases.map(({ commit }) => ({
-    name: `upgrade/${commit}`,
-    command: `scripts/chaos.ts --rolling --nodes 3 --from ${commit}`,
-  })),
+  {
+    name: `upgrade/${lastRelease.commit}`,
+    command: `scripts/chaos.ts --rolling --nodes 3 --from ${lastRelease.commit}`,
+  },
   ...['simulation', 'control', 'parsers', 'models'].map(soak),
   { name: 'mutations', command: 'scripts/mutations.ts' },
   {

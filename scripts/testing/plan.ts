@@ -57,9 +57,9 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   'cli/deploy/build': ['node/prebuilt-addons'],
   'cli/deploy': ['docker/builds', 'docker/deploy-image', 'compose/overlaps', 'faults/deploys'],
   'cli/service': ['system/service/', 'upgrade/way-back'],
-  cluster: ['cluster/members', 'cluster/join-machines', 'cluster/wiped', 'rolling-upgrade'],
+  cluster: ['cluster/members', 'cluster/join-machines', 'cluster/wiped', 'upgrade/floor'],
   compat: ['docker/v1-images', 'docker/formats'],
-  config: ['faults/input', 'upgrade/start-script'],
+  config: ['faults/input'],
   console: ['system/console/'],
   exec: ['system/functions/', 'faults/services', 'faults/starts'],
   'exec/process/namespaces': ['system/tools/'],
@@ -73,7 +73,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   linux: ['system/linux/', 'system/network/'],
   logs: ['system/node/addons', 'faults/everyday', 'manual/disk'],
   metrics: ['service/alerts', 'service/dashboard'],
-  model: ['upgrade/new-client', 'upgrade/next-version', 'compose/reference'],
+  model: ['upgrade/last-release', 'upgrade/next-version', 'compose/reference'],
   network: [
     'system/network/',
     'system/closed/',
@@ -91,7 +91,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   processes: ['cluster/processes', 'docker/enter', 'compose/life', 'faults/background'],
   queue: ['chaos/queue', 'long/queue-model', 'long/fairness', 'faults/calls'],
   raft: ['shared/raft', 'long/sim', 'chaos/faults'],
-  redis: ['system/redis/', 'shared/redis/', 'chaos/redis', 'upgrade/hidden-rows'],
+  redis: ['system/redis/', 'shared/redis/', 'chaos/redis'],
   rollout: ['cluster/rollouts', 'system/groups/', 'faults/deploys'],
   runtime: [
     'system/on-node/',
@@ -103,7 +103,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'functions/packages',
     'shared/apps',
   ],
-  status: ['cluster/status', 'upgrade/status-versions'],
+  status: ['cluster/status'],
   store: [
     'system/store/',
     'long/sim',
@@ -119,7 +119,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   'volumes/sync': ['wanted-files', 'compose/mounts', 'compose/layout', 'faults/sequences'],
   volumes: ['volume', 'system/btrfs/', 'system/groups/', 'manual/rescue', 'long/sim'],
   webhook: ['cluster/webhook', 'recipes/alerts'],
-  wire: ['upgrade/new-client', 'upgrade/promises', 'system/client.'],
+  wire: ['upgrade/promises', 'system/client.'],
 }
 
 /** Seconds on two idle cores. Going over a budget prints a warning, and never fails a run. */

@@ -482,6 +482,11 @@ const other = {
     status: 409,
     message: 'This change requires a newer fnd on every node',
   },
+  'client-too-old': {
+    status: 400,
+    message:
+      "This client is too old for the server. Install the server's version of fnd, and run the command again",
+  },
   'upgrade-incomplete': {
     status: 503,
     message:

@@ -9,6 +9,7 @@ import {
   deployIdHeader,
   tokenPrefix,
 } from '../model/access.ts'
+import { floor } from '../model/floor.ts'
 import {
   confirmRestartsPreference,
   type Notice,
@@ -26,7 +27,13 @@ import {
 } from '../wire/client.ts'
 import type { LineOf, ResultOf, RouteKey } from '../wire/routes.ts'
 import type { LocalServers } from './machine.ts'
-import { lacksMark, notFndError, probePath, versionOfProbe, versionShownBy } from './provenance.ts'
+import {
+  notFndError,
+  probePath,
+  tooOldError,
+  versionOfProbe,
+  versionShownBy,
+} from './provenance.ts'
 import { serverError } from './server-errors.ts'
 import { fetchWithToken, maySendToken } from './token-fetch.ts'
 import { tlsFailure, tlsOptions } from './trust.ts'
@@ -85,6 +92,10 @@ export interface ClientEvents {
   restarting?(notes: readonly string[]): Promise<void>
 }
 
+/** A new server of the last release shows an old version for a moment after its start. */
+const raiseMsMax = 1000
+const raisePollMs = 100
+
 const movingPaths = /^\/fnd\/v1\/(?:nodes\/\d|leave|volumes\/.*\/move$)/
 
 /** An HTTP client for one server. It sends the token, and turns failures into `CliError`. */
@@ -135,7 +146,7 @@ export class FndClient {
     return this.accessToken === undefined ? this.#token : undefined
   }
 
-  /** As the last response has shown it; 0 for a server that shows none. */
+  /** As the last response has shown it; 0 before the first. */
   get clusterVersion(): number {
     return this.#version ?? 0
   }
@@ -165,11 +176,11 @@ export class FndClient {
     const [response, notices] = await splitNotices(await this.#sendConfirmed(target, request))
     for (const notice of notices) this.#events?.notice?.(notice)
     const shown = versionShownBy(response)
-    this.#version = shown ?? this.#version
     const isBelieved = response.ok || response.status === 404 || response.headers.has('fn-call-id')
-    if (shown !== undefined || !isBelieved) return response
-    this.#version ??= await this.#identify(request)
-    if (lacksMark(response, this.#version)) throw notFndError(this.url, response)
+    if (shown === undefined && !isBelieved) return response
+    if (shown !== undefined && shown >= floor.commandVersion) this.#version = shown
+    else this.#version ??= await this.#identify(request)
+    if (shown === undefined) throw notFndError(this.url, response)
     return response
   }
 
@@ -209,7 +220,18 @@ export class FndClient {
     }
   }
 
-  async #identify({ signal }: Request): Promise<number> {
+  /** Returns the cluster's version. Throws `CliError` unless the server is a recent enough fnd. */
+  async #identify(request: Request): Promise<number> {
+    const deadlineMs = performance.now() + raiseMsMax
+    for (;;) {
+      const version = await this.#probe(request)
+      if (version >= floor.commandVersion) return version
+      if (performance.now() > deadlineMs) throw tooOldError(this.url)
+      await Bun.sleep(raisePollMs)
+    }
+  }
+
+  async #probe({ signal }: Request): Promise<number> {
     const response = await this.#fetch(probePath, signal === undefined ? {} : { signal })
     const version = await versionOfProbe(response)
     if (version !== undefined) return version

@@ -1,13 +1,10 @@
 /** Tells fnd's responses from those of a function, a proxy or another program at the same URL. */
 import { CliError } from '../base/cli-error.ts'
 import { clusterVersionHeader } from '../model/access.ts'
-import { hasCode } from './server-errors.ts'
+import { floor } from '../model/floor.ts'
 
 /** No release has this route, and all report that with the same code. */
 export const probePath = '/fnd/v1/probe'
-
-/** From this cluster version on, every member marks every response of its API. */
-const markedSince = 7
 
 /**
  * The cluster version that the response shows, 0 if it is an older fnd's, and undefined if it shows
@@ -29,11 +26,6 @@ export async function versionOfProbe(response: Response): Promise<number | undef
   return Object(body).code === 'path-not-found' ? 0 : undefined
 }
 
-/** Whether a server of this version would have marked the response, and did not. */
-export function lacksMark({ headers }: Response, version: number): boolean {
-  return version >= markedSince && !headers.has(clusterVersionHeader)
-}
-
 export function notFndError(url: string, response: Response): CliError {
   if (response.headers.has('fn-call-id')) {
     return new CliError('failed', `an app responded at ${url}, instead of fnd's admin API`, {
@@ -46,13 +38,9 @@ export function notFndError(url: string, response: Response): CliError {
   })
 }
 
-/** Whether the server lacks the route, as one of an older release does. */
-export function isUnknownRoute(error: unknown): boolean {
-  return hasCode(error, 'path-not-found')
-}
-
-/** `purpose` follows "is too old", as in "for projects". */
-export function tooOldError(url: string, purpose: string, advice?: string): CliError {
-  const hint = advice ?? 'upgrade fnd on every node and retry'
-  return new CliError('failed', `the server at ${url} is too old ${purpose}`, { hint })
+export function tooOldError(url: string): CliError {
+  const message = `the server at ${url} is too old for this client, which needs fnd ${floor.release} or later on every node`
+  return new CliError('failed', message, {
+    hint: "upgrade the server, or use the client of the server's release until then",
+  })
 }

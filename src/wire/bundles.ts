@@ -81,7 +81,6 @@ export const bundleRoutes = {
     },
     'GET /fnd/v1/trees': {
       summary: 'Get the limits of a tree',
-      description: 'Fails while a node of the cluster is too old to store trees.',
       note: "A [tree](file-formats.md#trees) is a service's bundle, which is uploaded file by file.",
       response: json(treeLimitsSchema, 'The limits'),
       errors: [409, 503],

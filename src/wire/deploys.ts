@@ -187,7 +187,7 @@ const projectBody = wireObject(
     settings_version: t.Optional(
       t.Number({
         description:
-          'The command version up to which the client knows the settings, by default 10. `prune` keeps newer ones.',
+          'The command version up to which the client knows the settings, by default 10. `prune` keeps newer ones. A stated version below 12 is refused.',
       }),
     ),
     prune: flag('Remove everything that the request does not mention.'),

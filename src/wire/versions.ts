@@ -238,7 +238,6 @@ export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
   },
   'GET /fnd/v1/apps/:app_id/deploys': {
     summary: 'List the deploys of an app',
-    description: 'Deploys are recorded once every node runs a release later than 0.7.0.',
     params: appParams,
     response: json(listOf(deployRecordSchema), 'Newest first'),
     errors: [404],

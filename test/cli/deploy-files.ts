@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { extract } from 'tar-stream'
-import type { FixtureServer } from './fixture-server.ts'
+import type { DeployServer } from './deploy-server.ts'
 
 /** Creates a fresh directory in `dir` with these files. */
 export function makeTree(dir: string, files: Readonly<Record<string, string>>): string {
@@ -36,7 +36,7 @@ async function unpack(bytes: Uint8Array): Promise<Map<string, Entry>> {
   return entries
 }
 
-export async function onlyBundle(server: FixtureServer): Promise<Map<string, Entry>> {
+export async function onlyBundle(server: DeployServer): Promise<Map<string, Entry>> {
   expect(server.bundles.size).toBe(1)
   return unpack([...server.bundles.values()][0] ?? new Uint8Array())
 }

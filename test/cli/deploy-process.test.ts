@@ -21,29 +21,28 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { until } from '../until.ts'
 import { makeTree, onlyBundle } from './deploy-files.ts'
-import { type FixtureServer, startFixtureServer } from './fixture-server.ts'
+import { type DeployServer, openDeployServer } from './deploy-server.ts'
 import { bareEnv, cliBinary, lineReader, runCli, spawnCli } from './run-cli.ts'
 
 // Each test starts processes, on a machine that may be busy with others.
 setDefaultTimeout(60_000)
 
-let server: FixtureServer
+let server: DeployServer
 let dir: string
 
-beforeAll(() => {
+beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'fnd-cli-'))
+  server = await openDeployServer()
 })
-beforeEach(() => {
-  server?.[Symbol.dispose]()
-  server = startFixtureServer()
-})
-afterAll(() => {
-  server[Symbol.dispose]()
+beforeEach(() => server.reset())
+afterAll(async () => {
+  await server.close()
   rmSync(dir, { recursive: true })
 })
 
 const tree = (files: Readonly<Record<string, string>>) => makeTree(dir, files)
-const run = (args: readonly string[], cwd: string) => runCli(['deploy', ...args], { server, cwd })
+const run = (args: readonly string[], cwd: string) =>
+  runCli(['deploy', '--no-check', ...args], { server, cwd })
 
 test('the same source gives the same bundle in another directory', async () => {
   const one = tree({
@@ -59,7 +58,7 @@ test('the same source gives the same bundle in another directory', async () => {
   await run(['src/a.ts'], one)
   await run([join(two, 'copy/src/a.ts')], '/')
   const env = { NODE_ENV: 'test', TZ: 'Asia/Tokyo' }
-  await runCli(['deploy', 'a.ts'], { server, cwd: join(two, 'copy/src'), env })
+  await runCli(['deploy', '--no-check', 'a.ts'], { server, cwd: join(two, 'copy/src'), env })
   expect(server.bundles.size).toBe(1)
   const entries = await onlyBundle(server)
   expect([...entries.keys()]).toEqual(['fnd.json', 'package.json', 'src/a.ts', 'src/b.ts'])
@@ -75,7 +74,7 @@ describe('deploy --watch', () => {
       'hello.ts': `import { word } from './lib/word.ts'\nexport default () => word\n`,
       'lib/word.ts': `export const word = 'one'\n`,
     })
-    const args = ['deploy', '--watch', '--json', 'hello.ts']
+    const args = ['deploy', '--no-check', '--watch', '--json', 'hello.ts']
     await using child = spawnCli(args, { server, cwd: root })
     const lines = lineReader(child.stdout)
     const errors = lineReader(child.stderr)
@@ -97,7 +96,7 @@ describe('deploy --watch', () => {
     const root = tree({ 'a.ts': 'export default =\n', 'faults.log': '' })
     const script = 'exec "$0" "$@" 2>faults.log'
     const command = ['/bin/sh', '-c', script, cliBinary]
-    const child = Bun.spawn([...command, 'deploy', '--watch', '--json', 'a.ts'], {
+    const child = Bun.spawn([...command, 'deploy', '--no-check', '--watch', '--json', 'a.ts'], {
       cwd: root,
       env: bareEnv({ server }),
       stdout: 'pipe',
@@ -117,7 +116,10 @@ describe('deploy --watch', () => {
 
   test('can start with a broken source, and watches a whole directory', async () => {
     const root = tree({ 'a.ts': "import './lib/b.ts'\nexport default () => 1\n", 'lib/b.ts': '=' })
-    await using child = spawnCli(['deploy', '--watch', '--json', 'a.ts'], { server, cwd: root })
+    await using child = spawnCli(['deploy', '--no-check', '--watch', '--json', 'a.ts'], {
+      server,
+      cwd: root,
+    })
     expect(await lineReader(child.stderr)()).toContain('lib/b.ts:1:1')
     writeFileSync(join(root, 'lib/b.ts'), 'export {}\n')
     expect(JSON.parse(await lineReader(child.stdout)()).fn).toBe('a')
@@ -126,7 +128,7 @@ describe('deploy --watch', () => {
 
     const program = tree({ run: '#!/bin/sh\n', 'sub/x': '1', 'fnd-data/admin.token': 'x' })
     chmodSync(join(program, 'run'), 0o755)
-    const args = ['deploy', '--watch', '--json', '--exec', '.', '--name', 'p']
+    const args = ['deploy', '--no-check', '--watch', '--json', '--exec', '.', '--name', 'p']
     await using other = spawnCli(args, { server, cwd: program })
     const lines = lineReader(other.stdout)
     await lines()

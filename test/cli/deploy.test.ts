@@ -12,21 +12,19 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { makeTree, onlyBundle } from './deploy-files.ts'
-import { type FixtureServer, startFixtureServer } from './fixture-server.ts'
+import { type DeployServer, openDeployServer } from './deploy-server.ts'
 import { runInProcess } from './in-process.ts'
 
-let server: FixtureServer
+let server: DeployServer
 let dir: string
 
-beforeAll(() => {
+beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'fnd-cli-'))
+  server = await openDeployServer()
 })
-beforeEach(() => {
-  server?.[Symbol.dispose]()
-  server = startFixtureServer()
-})
-afterAll(() => {
-  server[Symbol.dispose]()
+beforeEach(() => server.reset())
+afterAll(async () => {
+  await server.close()
   rmSync(dir, { recursive: true })
 })
 
@@ -34,7 +32,7 @@ const hello = 'export default (input: unknown) => ({ hello: input })\n'
 
 const tree = (files: Readonly<Record<string, string>>) => makeTree(dir, files)
 const run = (args: readonly string[], cwd: string) =>
-  runInProcess(['deploy', ...args], { server, cwd })
+  runInProcess(['deploy', '--no-check', ...args], { server, cwd })
 
 async function manifest(): Promise<unknown> {
   return JSON.parse((await onlyBundle(server)).get('fnd.json')?.text ?? '')
@@ -48,20 +46,21 @@ describe('deploy of a file', () => {
     const url = `${server.url}/t/default/hello`
     expect(stdout).toContain(`  ${url}\ncall it with:\n  curl ${url}\n`)
     const id = [...server.bundles.keys()][0]
-    expect(server.rows.fns[0]).toMatchObject({ name: 'hello', image: `bundle:${id}` })
-    expect(server.rows.triggers[0]).toMatchObject({ source: '/hello', type: 'http' })
+    expect((await server.rows()).fns[0]).toMatchObject({ name: 'hello', image: `bundle:${id}` })
+    expect((await server.rows()).triggers[0]).toMatchObject({ source: '/hello', type: 'http' })
     expect(await manifest()).toEqual({
       version: 1,
       kind: 'module',
       traced: true,
       entry: 'hello.ts',
       concurrency: 100,
+      node: { commonJs: true, needsLoader: true },
     })
   })
 
   test('--json prints names, ids and addresses', async () => {
     const { stdout } = await run(['hello.ts', '--json'], tree({ 'hello.ts': hello }))
-    const [app, fn] = [server.rows.apps[0], server.rows.fns[0]]
+    const [app, fn] = [(await server.rows()).apps[0], (await server.rows()).fns[0]]
     expect(JSON.parse(stdout)).toEqual({
       app: 'default',
       fn: 'hello',
@@ -69,6 +68,7 @@ describe('deploy of a file', () => {
       fn_id: fn?.id,
       url: `${server.url}/t/default/hello`,
       invoke_url: `${server.url}/invoke/${fn?.id}`,
+      version: 1,
     })
   })
 
@@ -76,10 +76,10 @@ describe('deploy of a file', () => {
     const root = tree({ 'hello.ts': hello })
     await run(['hello.ts', '--memory', '256', '--path', 'greet'], root)
     await run(['hello.ts', '--config', 'A=1'], root)
-    expect(server.requests.filter(line => line.startsWith('PUT /fnd'))).toHaveLength(1)
-    expect(server.rows.fns).toHaveLength(1)
-    expect(server.rows.fns[0]).toMatchObject({ memory: 256, config: { A: '1' } })
-    expect(server.rows.triggers.map(one => one.source)).toEqual(['/greet'])
+    expect(server.requests.filter(line => line.startsWith('PUT /fnd/v1/bundles'))).toHaveLength(1)
+    expect((await server.rows()).fns).toHaveLength(1)
+    expect((await server.rows()).fns[0]).toMatchObject({ memory: 256, config: { A: '1' } })
+    expect((await server.rows()).triggers).toMatchObject([{ source: '/greet' }])
   })
 
   test('--path moves the trigger; --no-trigger makes none', async () => {
@@ -87,7 +87,7 @@ describe('deploy of a file', () => {
     await run(['hello.ts'], root)
     const moved = await run(['hello.ts', '--path', '/new', '--json'], root)
     expect(JSON.parse(moved.stdout).url).toBe(`${server.url}/t/default/new`)
-    expect(server.rows.triggers).toHaveLength(1)
+    expect((await server.rows()).triggers).toHaveLength(1)
     const none = await run(['hello.ts', '--name', 'quiet', '--no-trigger', '--json'], root)
     expect(JSON.parse(none.stdout).url).toBeNull()
     const clash = await run(['hello.ts', '--name', 'other', '--path', '/new'], root)
@@ -124,9 +124,9 @@ describe('deploy of a file', () => {
     const root = tree({ 'a.ts': hello, 'b.ts': hello })
     await run(['a.ts'], root)
     await run(['b.ts'], root)
-    const before = JSON.stringify(server.rows)
+    const before = JSON.stringify(await server.rows())
     expect((await run(['b.ts', '--path', '/a', '--memory', '256'], root)).exitCode).toBe(1)
-    expect(JSON.stringify(server.rows)).toBe(before)
+    expect(JSON.stringify(await server.rows())).toBe(before)
   })
 
   test('options become fields and annotations', async () => {
@@ -134,7 +134,7 @@ describe('deploy of a file', () => {
     const more = ['--concurrency', '8', '--min-instances', '1', '--max-instances', '2']
     const args = ['hello.ts', '--app', 'shop', ...limits, ...more, '--network', 'none']
     await run(args, tree({ 'hello.ts': hello }))
-    expect(server.rows.fns[0]).toMatchObject({
+    expect((await server.rows()).fns[0]).toMatchObject({
       memory: 64,
       timeout: 5,
       idle_timeout: 6,
@@ -163,6 +163,7 @@ describe('bundles', () => {
       entry: 'func.js',
       form: 'fdk',
       main: true,
+      node: {},
     })
     const sdk = (await onlyBundle(server)).get('node_modules/@fnproject/fdk/i.js')
     expect(sdk?.text).toContain('globalThis.handled')
@@ -212,7 +213,7 @@ describe('bundles', () => {
     const lost = await run(['lost.ts'], root)
     expect(lost.stderr).toContain('lost.ts:1:19: ')
     expect(lost.stderr).toContain('lost.ts:2:15: ')
-    expect(server.rows.apps).toEqual([])
+    expect((await server.rows()).apps).toEqual([])
   })
 })
 

@@ -2,6 +2,9 @@
  * An in-memory mock of the parts of the API that the CLI uses, with responses in Fn's format. The
  * end-to-end tests use a real server instead.
  */
+import { clusterVersionHeader } from '../../src/model/access.ts'
+import { floor } from '../../src/model/floor.ts'
+
 interface Row {
   id: string
   name: string
@@ -16,7 +19,6 @@ interface Row {
 export interface FixtureServer extends Disposable {
   readonly url: string
   readonly token: string
-  readonly bundles: Map<string, Uint8Array>
   readonly rows: Record<'apps' | 'fns' | 'triggers', Row[]>
   /** Every request so far, as `METHOD path`. */
   readonly requests: string[]
@@ -54,15 +56,14 @@ export function startFixtureServer(): FixtureServer {
     idleTimeout: 0,
     fetch: async request => {
       const response = await respond(request, fixture, ends)
-      // The mark of an older release. With a version, responses would have to have every field.
-      response.headers.set('fnd-applied-index', '1')
+      response.headers.set(clusterVersionHeader, String(floor.commandVersion))
+      response.headers.set('server', 'mock')
       return response
     },
   })
   const fixture: FixtureServer = {
     url: `http://127.0.0.1:${bunServer.port}`,
     token: 'secret-token-of-the-fixture',
-    bundles: new Map(),
     rows: { apps: [], fns: [], triggers: [] },
     requests: [],
     endLogs: () => {
@@ -85,9 +86,8 @@ async function respond(
   if (request.headers.get('authorization') !== `Bearer ${server.token}`) {
     return errorResponse(401, 'A valid bearer token is required')
   }
-  const [, root, kind = '', id = '', last = ''] = url.pathname.split('/')
+  const [, root, kind = '', id = ''] = url.pathname.split('/')
   if (root === 'v2') return rows(request, url, server, kind as keyof typeof derived, id)
-  if (id === 'bundles') return bundle(request, server, last)
   if (url.pathname === '/fnd/v1/fns') {
     const ofApp = server.rows.fns.filter(row => matches(url, row, 'app_id'))
     const shown = ofApp.map(row => ({ ...row, annotations: derived.fns(row, server) }))
@@ -169,17 +169,6 @@ function list(url: URL, all: Row[]): Response {
 function matches(url: URL, row: Row, key: string): boolean {
   const wanted = url.searchParams.get(key)
   return wanted === null || row[key] === wanted
-}
-
-async function bundle(request: Request, server: FixtureServer, id: string): Promise<Response> {
-  if (request.method === 'HEAD') {
-    return new Response(null, { status: server.bundles.has(id) ? 200 : 404 })
-  }
-  const bytes = await request.bytes()
-  const hash = new Bun.CryptoHasher('sha256').update(bytes).digest('hex')
-  if (id !== `sha256-${hash}`) return errorResponse(400, 'The content does not have the given hash')
-  server.bundles.set(id, bytes)
-  return new Response(null, { status: 201 })
 }
 
 /** Echoes the body. A body of `fail` gets the response of a failing function. */

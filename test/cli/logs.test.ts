@@ -24,7 +24,7 @@ async function run(args: string[], sent: readonly object[] = lines, status = 200
         headers: {
           'content-type': 'application/x-ndjson',
           'fnd-nodes': '1',
-          [clusterVersionHeader]: '9',
+          [clusterVersionHeader]: '12',
         },
       })
     },
@@ -63,18 +63,6 @@ test('--show-process names them before the text, as far as they are known', asyn
 test('the server filters by them', async () => {
   const { queries } = await run(['--process', 'worker', '--of-version', 'v3'])
   expect(queries).toEqual(['?process=worker&version=3'])
-})
-
-test('a server of 0.6.0, which refuses the filter, is called too old', async () => {
-  const refusal = { message: 'Invalid field', code: 'invalid-field', field: 'process' }
-  const { url, stdout, stderr, exitCode } = await run(['--process', 'worker'], [refusal], 400)
-  expect({ stdout, stderr, exitCode }).toEqual({
-    stdout: '',
-    stderr:
-      `error: the server at ${url} is too old to filter by process or version\n` +
-      'hint: upgrade it, or leave out --process and --of-version\n',
-    exitCode: 1,
-  })
 })
 
 test.each([

@@ -1,7 +1,6 @@
 /** The CLI believes only fnd. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { FndClient } from '../../src/cli/client.ts'
-import { probePath } from '../../src/cli/provenance.ts'
 import { ownCommandVersion } from '../../src/store/state/codec.ts'
 import { Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
@@ -77,15 +76,19 @@ test('a function that has the host name cannot pass for fnd', async () => {
   await fnd.api('DELETE', '/v1/apps/shop')
 })
 
-test('a release that marks no response is recognised, with one more request', async () => {
-  const paths: string[] = []
+test.each([
+  ['marks no response', {}],
+  ['shows an older version', { 'fnd-cluster-version': '11' }],
+])('a server that %s is called too old, and gets no change', async (_, headers) => {
+  const methods = new Set<string>()
   using old = serve(async request => {
-    paths.push(new URL(request.url).pathname)
+    methods.add(request.method)
     const response = await forward(request)
-    return new Response(await response.text(), { status: response.status })
+    return new Response(await response.text(), { status: response.status, headers })
   })
-  const client = clientAt(old)
-  expect(await client.request('GET /fnd/v1/tokens')).toEqual({ items: [] })
-  expect((await client.send('/fnd/v1/tokens/ci', { method: 'DELETE' })).status).toBe(404)
-  expect(paths).toEqual(['/fnd/v1/tokens', probePath, '/fnd/v1/tokens/ci'])
+  for (const method of ['GET', 'DELETE']) {
+    const sent = clientAt(old).send('/fnd/v1/tokens', { method })
+    await expect(sent).rejects.toThrow('too old for this client, which needs fnd 0.9.0 or later')
+  }
+  expect([...methods]).toEqual(['GET'])
 })

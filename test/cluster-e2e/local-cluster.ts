@@ -8,7 +8,7 @@ import { until } from '../until.ts'
 export const clusterTimeoutMs = 60_000
 
 export function cli(node: Fnd, ...args: string[]) {
-  return node.runBeside([binary, ...args, '--url', node.url, '--token', node.token])
+  return node.runBeside([node.client, ...args, '--url', node.url, '--token', node.token])
 }
 
 /** The same for all nodes, or by a node's position. */

@@ -52,7 +52,7 @@ test('login stores a verified token, which commands then use', async () => {
 
 test("a scoped token's role is shown, and the token follows no redirect elsewhere", async () => {
   const seen: (string | null)[] = []
-  const headers = { 'fnd-cluster-version': '7' }
+  const headers = { 'fnd-cluster-version': '12' }
   using other = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,

@@ -100,21 +100,16 @@ test('a file that changes during the upload is named, and the next deploy succee
   await workspace.ok(line)
 })
 
-test('too large a project, or too old a server, is refused before any upload', async () => {
+test('too large a project is refused before any upload', async () => {
   using workspace = workspaceOf({ Procfile: 'web: ./serve', large: '' })
   truncateSync(join(workspace.dir, 'site/large'), 20e6)
   const methods = new Set<string>()
-  let isOld = false
   await using server = relay(request => {
-    const { method, url } = request
-    if (!isAttemptReport(request)) methods.add(method)
-    const missing = new Response('', { status: 404, headers: { 'fnd-cluster-version': '5' } })
-    return isOld && url.includes('/trees') ? missing : undefined
+    if (!isAttemptReport(request)) methods.add(request.method)
+    return undefined
   })
   const deploy = () => workspace.fails('deploy site --app large', server.options)
   expect(await deploy()).toContain('the largest is app/large with 20 MB')
-  isOld = true
-  expect(await deploy()).toContain('is too old for web services')
   expect([...methods]).toEqual(['GET'])
 })
 

@@ -15,7 +15,7 @@ export class Workspace extends BaseWorkspace<CliOptions> {
   }
 
   async run(line: string, options: CliOptions = {}) {
-    const child = Bun.spawn([binary, ...line.split(' ')], {
+    const child = Bun.spawn([this.#server.client, ...line.split(' ')], {
       cwd: this.dir,
       env: { ...bareEnv({ server: this.#server, ...options }), HOME: join(this.dir, '.home') },
       stdin: new Blob([options.stdin ?? '']),

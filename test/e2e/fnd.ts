@@ -21,6 +21,7 @@ import { allPids, killAll, pidsWithEnv } from '../../src/exec/process/proc.ts'
 import { checkedFetch, type Release } from '../api/responses.ts'
 import { Launcher } from '../launcher.ts'
 import { isAlive } from '../processes.ts'
+import { isBelowFloor } from '../system/upgrade/releases.ts'
 import { until } from '../until.ts'
 
 /** `FND_BINARY` selects a build other than that of `npm test`. */
@@ -99,6 +100,8 @@ export class Fnd extends Launcher implements AsyncDisposable {
   url = ''
   /** Otherwise a bug that the node has contained fails the test, as a crash would. */
   expectsFaults = false
+  /** The command line for this server. One below the floor needs that of its own release. */
+  client = binary
   #release: Release = 'current'
 
   constructor(env: Readonly<Record<string, string>> = {}) {
@@ -122,6 +125,7 @@ export class Fnd extends Launcher implements AsyncDisposable {
    */
   async start(program = binary, flags: readonly string[] = []): Promise<void> {
     this.#release = program === binary ? 'current' : 'any'
+    this.client = [program, ...flags].find(isBelowFloor) ?? binary
     this.launch([program, ...flags])
     this.url = await this.untilStarted(() => /"url":"(http[^"]+)"/.exec(this.logText())?.[1])
   }

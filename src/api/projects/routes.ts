@@ -27,7 +27,7 @@ import { jsonResponse } from '../objects/json.ts'
 import { checkAliases } from '../rules/aliases.ts'
 import { checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
-import { withUnknownSettings } from './older-clients.ts'
+import { checkClient, withUnknownSettings } from './older-clients.ts'
 import { invalid, Plan } from './plan.ts'
 import { checkRequired, warnOfRequired } from './required.ts'
 import { runTrialStarts } from './trial-starts.ts'
@@ -109,6 +109,7 @@ export function storedFailure(request: Request, error: FndError): JsonResponse<n
 
 /** Plans after fetching the latest state and the manifests, which decide defaults and paths. */
 export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> {
+  checkClient(input, deps.adminRequest.parts.request)
   await deps.readBarrier.linearize()
   await fetchBundles(deps, input.functions)
   // An image with more memory than a function may have is taken for a service at once. Otherwise
@@ -133,8 +134,8 @@ function completeForOlderClient({ state, adminRequest }: Deps, input: ProjectInp
   const kept = new Set<string>()
   const completed = withUnknownSettings(input, findStored, name => kept.add(name))
   const message =
-    `warning: the settings that a newer fnd has given ${[...kept].join(', ')} stay as they are, ` +
-    'such as restart policies and writable mounts; upgrade this client to change them'
+    `warning: the settings that a newer fnd has given ${[...kept].join(', ')} stay as they are; ` +
+    'upgrade this client to change them'
   if (kept.size > 0) adminRequest.addNotice(notice('setting-overridden', message))
   return completed
 }

@@ -64,10 +64,10 @@ export class UnpackedBackup implements AsyncDisposable {
     if (packs !== undefined) await writeParts(packs, this.#dir)
   }
 
-  /** The app is migrated as it would have been in a cluster that was upgraded to this fnd. */
-  readApp(name: string): SavedApp {
+  /** Migrates the app to the command version of the cluster that will store it. */
+  readApp(name: string, clusterVersion = ownCommandVersion): SavedApp {
     using db = new StateDb(join(this.#dir, 'store', 'state.db'))
-    db.amend(tx => raiseClusterVersion(tx, ownCommandVersion))
+    db.amend(tx => raiseClusterVersion(tx, Math.min(clusterVersion, ownCommandVersion)))
     return readSavedApp(db.rows, new SecretBox(this.#dir), name)
   }
 

@@ -1,6 +1,4 @@
-import type { FndClient } from '../client.ts'
 import { formatFields } from '../output/table.ts'
-import { isUnknownRoute } from '../provenance.ts'
 import type { CliCommand, Session } from '../session.ts'
 
 export function addWhoami(program: CliCommand): void {
@@ -14,7 +12,7 @@ export function addWhoami(program: CliCommand): void {
 
 async function whoami(session: Session): Promise<void> {
   const { client } = session
-  const identity = await identityAt(client)
+  const identity = await client.request('GET /fnd/v1/whoami')
   const context = session.config.context?.name ?? null
   await session.print({ ...identity, url: client.url, context }, () =>
     formatFields([
@@ -25,15 +23,4 @@ async function whoami(session: Session): Promise<void> {
       ['expires', identity.expires_at?.replace(/\.\d+/, '') ?? 'never'],
     ]),
   )
-}
-
-async function identityAt(client: FndClient) {
-  try {
-    return await client.request('GET /fnd/v1/whoami')
-  } catch (error) {
-    if (!isUnknownRoute(error)) throw error
-    // An older server has only the admin token, which any of its routes checks.
-    await client.request('GET /v2/apps', { query: { per_page: 1 } })
-    return { name: 'fnd:admin', role: 'admin', app: null, expires_at: null }
-  }
 }

@@ -10,7 +10,6 @@ import { allowHostSetting, hostTargets } from '../../model/network/host-access.t
 import type { WireApp, WireNetworkGap } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { joinValues } from '../flags/options.ts'
-import { isUnknownRoute } from '../provenance.ts'
 
 export function allowFromFlag(text: string, before: readonly string[] = []): readonly string[] {
   const names = parseAppNames(joinValues(text, before.join()))
@@ -47,12 +46,7 @@ export async function readNetworkGaps(
   client: FndClient,
   app: WireApp,
 ): Promise<readonly WireNetworkGap[]> {
-  try {
-    return (await client.request('GET /fnd/v1/apps/:app_id/network', { app_id: app.id })).gaps
-  } catch (error) {
-    if (isUnknownRoute(error)) return []
-    throw error
-  }
+  return (await client.request('GET /fnd/v1/apps/:app_id/network', { app_id: app.id })).gaps
 }
 
 export function networkFields(app: WireApp, gaps: readonly WireNetworkGap[]): [string, string][] {

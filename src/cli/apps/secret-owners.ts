@@ -12,7 +12,6 @@ import {
   requireFn,
   requireOwnerApp,
 } from '../objects.ts'
-import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
 
@@ -61,13 +60,7 @@ export async function listPendingSecrets(
   client: FndClient,
   appId: string,
 ): Promise<readonly WirePendingSecret[]> {
-  try {
-    return (await client.request('GET /fnd/v1/apps/:app_id/pending-secrets', { app_id: appId }))
-      .items
-  } catch (error) {
-    if (isUnknownRoute(error)) return []
-    throw error
-  }
+  return (await client.request('GET /fnd/v1/apps/:app_id/pending-secrets', { app_id: appId })).items
 }
 
 async function undeployedOwner(
@@ -105,13 +98,7 @@ export async function updatePendingSecrets(
   body: SecretsInput,
 ): Promise<readonly WireSecret[]> {
   const route = 'PUT /fnd/v1/apps/:app_id/pending-secrets/:name'
-  try {
-    return (await client.request(route, { app_id: appId, name, body })).items
-  } catch (error) {
-    if (!isUnknownRoute(error)) throw error
-    const advice = 'upgrade fnd on every node, or set them on the app, for all its services'
-    throw tooOldError(client.url, 'for secrets of a service that is not deployed yet', advice)
-  }
+  return (await client.request(route, { app_id: appId, name, body })).items
 }
 
 /** Throws `notFound`, with a hint that fits, unless the project in this directory has the path. */

@@ -1,7 +1,5 @@
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
-import { tryParseJson } from '../../base/parse/json-text.ts'
-import { fieldsOf } from '../../base/shape.ts'
 import { originText } from '../../model/logs/log-origin.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import { addTimeOptions } from '../flags/options.ts'
@@ -14,7 +12,6 @@ import {
   requireFn,
 } from '../objects.ts'
 import { plainText } from '../output/terminal-text.ts'
-import { tooOldError } from '../provenance.ts'
 import { hasCode } from '../server-errors.ts'
 import type { CliCommand, Session } from '../session.ts'
 
@@ -102,7 +99,7 @@ async function showLogs(session: Session, target: string | undefined, options: L
       hint: 'upgrade it, or name one function or call, without filters',
     })
   }
-  if (!response.ok) throw await failureOf(session, response)
+  if (!response.ok) throw await session.client.failure(response)
   const namesFns = (selection.fn_id ?? selection.call_id) === undefined
   const shown = await showAll(session, response, namesFns, options).catch(async error => {
     throw error?.code === 'ECONNRESET' ? await whyCut(session) : error
@@ -115,14 +112,6 @@ async function showLogs(session: Session, target: string | undefined, options: L
   } else if (shown === 0 && selection.call_id !== undefined) {
     session.terminal.note('no output is stored for this call')
   }
-}
-
-/** Releases up to 0.6.0 refuse these parameters as unknown. Their values are checked already. */
-async function failureOf({ client }: Session, response: Response): Promise<CliError> {
-  const { field } = fieldsOf(tryParseJson(await response.clone().text()))
-  if (field !== 'process' && field !== 'version') return client.failure(response)
-  const advice = 'upgrade it, or leave out --process and --of-version'
-  return tooOldError(client.url, 'to filter by process or version', advice)
 }
 
 /** Output outlives its function and its app, but their names do not. */

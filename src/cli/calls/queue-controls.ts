@@ -12,7 +12,6 @@ import { bodyFrom } from '../body.ts'
 import { changeAndWait } from '../changes.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
-import { tooOldError } from '../provenance.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { printAccepted } from './call.ts'
 import {
@@ -87,10 +86,6 @@ export function addQueueControls(calls: CliCommand): void {
 }
 
 async function targetIdOf({ client }: Session, to: string): Promise<string> {
-  // An older server would ignore the parameter, and run the call in its own function.
-  const response = await client.open('GET /fnd/v1/queues')
-  await response.body?.cancel()
-  if (response.status === 404) throw tooOldError(client.url, 'for --to', 'upgrade it')
   return (await requireFn(client, to)).fn.id
 }
 

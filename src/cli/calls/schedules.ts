@@ -5,16 +5,13 @@ import { parseExact } from '../../base/parse/json-text.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { meaningOf } from '../../model/schedules/cron-meaning.ts'
 import {
-  enteringSchedulesSince,
   overlapPolicies,
   type ScheduleFields,
-  scheduledCommandsSince,
   schedulePrefix,
 } from '../../model/schedules/schedule.ts'
 import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
 import { changeAndWait } from '../changes.ts'
-import { hasCommandVersion } from '../deploy/old-servers/features.ts'
 import { readTextFile } from '../env-file.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
@@ -25,7 +22,6 @@ import {
   upcomingStarts,
 } from '../output/schedule-text.ts'
 import { formatTable, printTable } from '../output/table.ts'
-import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { headerLine, notePause, printAccepted } from './call.ts'
 import { failureText } from './failure.ts'
@@ -177,10 +173,6 @@ async function add(
 ): Promise<void> {
   const { fn } = await requireFn(session.client, path)
   const { zone, command, enter, data, dataFile, method, header, overlap } = options
-  if (command !== undefined && !(await hasCommandVersion(session.client, scheduledCommandsSince)))
-    throw tooOldError(session.client.url, 'to schedule a command')
-  if (enter && !(await hasCommandVersion(session.client, enteringSchedulesSince)))
-    throw tooOldError(session.client.url, 'for a schedule with --enter')
   // Unlike in `fnd call`, this is text: released versions stored it so.
   if (/^@\S+$/.test(data ?? '')) {
     const fix = `to send the file, use --data-file ${data?.slice(1)}`
@@ -276,17 +268,11 @@ async function show(session: Session, path: string, given: string | undefined): 
 async function remove(session: Session, path: string, given: string | undefined): Promise<void> {
   const schedule = await requireSchedule(session, path, given)
   const { fn_id, name } = schedule
-  const result = await session.client
-    .request('DELETE /fnd/v1/fns/:fn_id/schedules/:name', { fn_id, name })
-    .catch(async error => {
-      if (!isUnknownRoute(error)) throw error
-      await store(session, schedule.fn_id, name, null)
-      session.terminal.note(
-        `this server still runs the queued calls; see: fnd calls ${shellWord(path)}`,
-      )
-      return { deleted: name }
-    })
-  const { cancelled, running } = { cancelled: 0, running: 0, ...result }
+  const result = await session.client.request('DELETE /fnd/v1/fns/:fn_id/schedules/:name', {
+    fn_id,
+    name,
+  })
+  const { cancelled, running } = result
   const lines = [
     `removed schedule ${name} of ${path}`,
     ...(cancelled > 0 ? [`cancelled ${countOf(cancelled, 'waiting call')}`] : []),
@@ -301,12 +287,10 @@ function pauseOrResume(verb: 'pause' | 'resume') {
   return async (session: Session, path: string, given: string | undefined): Promise<void> => {
     const { client } = session
     const { fn_id, name } = await requireSchedule(session, path, given)
-    const schedule = await client
-      .request(`POST /fnd/v1/fns/:fn_id/schedules/:name/${verb}`, { fn_id, name })
-      .catch(error => {
-        if (!isUnknownRoute(error)) throw error
-        throw tooOldError(client.url, `to ${verb} a schedule`)
-      })
+    const schedule = await client.request(`POST /fnd/v1/fns/:fn_id/schedules/:name/${verb}`, {
+      fn_id,
+      name,
+    })
     const { unfinished = 0 } = schedule
     const note = `${countOf(unfinished, 'queued call')} will still run; see: fnd calls ${shellWord(path)}`
     await printSchedule(session, schedule, unfinished > 0 ? [note] : [])

@@ -3,7 +3,6 @@
 import { CliError } from '../../base/cli-error.ts'
 import { detectContentType } from '../body.ts'
 import { requireFn } from '../objects.ts'
-import { isUnknownRoute, tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
 import { showErrorOutput } from './failure.ts'
 
@@ -34,13 +33,10 @@ export async function sendTestRequest(
     headers: Object.fromEntries(headers),
     body_base64: bytes.toString('base64'),
   }
-  const result = await client
-    .request('POST /fnd/v1/fns/:fn_id/test', { fn_id: fn.id, body: request })
-    .catch(error => {
-      if (!isUnknownRoute(error)) throw error
-      const hint = "upgrade it, or use curl with the trigger's URL"
-      throw tooOldError(client.url, 'for --method and --path', hint)
-    })
+  const result = await client.request('POST /fnd/v1/fns/:fn_id/test', {
+    fn_id: fn.id,
+    body: request,
+  })
   if (session.isJson) {
     const pairs = result.headers.map(([name = '', value = '']): [string, string] => [name, value])
     await session.print({ ...result, headers: Object.fromEntries(new Headers(pairs)) }, () => '')

@@ -2,7 +2,6 @@ import { spawn } from 'node:child_process'
 import { CliError } from '../../base/cli-error.ts'
 import { describeListen, isLoopback, parseListen } from '../../base/parse/address.ts'
 import { printable } from '../output/terminal-text.ts'
-import { isUnknownRoute } from '../provenance.ts'
 import type { CliCommand, Host, Session } from '../session.ts'
 
 export function addConsole(program: CliCommand): void {
@@ -17,11 +16,7 @@ export function addConsole(program: CliCommand): void {
 
 async function openConsole(session: Session, options: { readonly open: boolean }): Promise<void> {
   const { client, terminal, host } = session
-  const link = await client.request('POST /fnd/v1/sessions/links').catch(error => {
-    // A console that is turned off has the same code, and a message that says so.
-    if (!isUnknownRoute(error) || !error.message.includes('/sessions/links')) throw error
-    throw new CliError('failed', `${client.url} has no console`, { hint: 'upgrade the server' })
-  })
+  const link = await client.request('POST /fnd/v1/sessions/links')
   // The opener would also run a file or another program that a server names.
   const url = /^https?:\/\//.test(link.url) ? URL.parse(link.url)?.href : undefined
   if (url === undefined) throw new CliError('failed', `${client.url} returned no link`)

@@ -1,12 +1,11 @@
 /** `fnd deploy`, `fnd diff` and `fnd dev` for Compose files. */
 
 import { CliError } from '../../base/cli-error.ts'
-import { functionSettings } from '../../model/settings/function-settings.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
-import { commonCommandVersion } from '../deploy/old-servers/features.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { planRepeatably } from '../deploy/plan/replan.ts'
 import { warnOfCertificates } from '../deploy/report/certificates.ts'
+import { commonCommandVersion } from '../deploy/server.ts'
 import type { Target } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { printable } from '../output/terminal-text.ts'
@@ -14,7 +13,6 @@ import type { ProjectOptions } from '../project/code.ts'
 import { type Removals, targetOf, withRewording } from '../project/deploy.ts'
 import { renameWarnings, withRenameHint } from '../project/left-behind.ts'
 import type { Project } from '../project/load.ts'
-import { tooOldError } from '../provenance.ts'
 import { listServices } from '../service-states.ts'
 import type { Session } from '../session.ts'
 import { withDeployedContainers } from './deployed-containers.ts'
@@ -60,8 +58,6 @@ export async function deployCompose(
   }
   await options.deployAttempts?.begin(stack.name)
   const version = await commonCommandVersion(client)
-  if (version < functionSettings.service.opensAnyPort.since)
-    throw tooOldError(client.url, 'for Compose files')
   const reword = (text: string): string => inComposeWords(text, host.argv)
   const removals: Removals = { queues: [], left_behind: [] }
   const given = { stack, selection: selectionOf(stack, paths), version }

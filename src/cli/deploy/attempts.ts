@@ -6,8 +6,6 @@
 
 import { CliError } from '../../base/cli-error.ts'
 import { newIdSource } from '../../base/random-ids.ts'
-import { isUnknownRoute } from '../provenance.ts'
-import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
 
 /** A report must not hold up the deploy, or its error, for long. */
@@ -90,7 +88,7 @@ export class DeployAttempts {
           await client.open('DELETE /fnd/v1/deploy-attempts/:app/:id', { app, id, signal }),
         ),
       )
-      if (problem !== undefined && !isFromOlderNode(problem))
+      if (problem !== undefined)
         terminal.note(`warning: ${app} may list this deploy as failed: ${problem.message}`)
     }
   }
@@ -112,7 +110,8 @@ export class DeployAttempts {
       const input = { app, body, signal }
       await client.read(await client.open('POST /fnd/v1/deploy-attempts/:app', input))
     })
-    attempt.problem = problem && !isExpected(problem) ? problem.message : undefined
+    // With a problem of another kind, such as a missing right, a rollback would fail as well.
+    attempt.problem = problem?.reason === 'failed' ? problem.message : undefined
     attempt.mayBeStored ||= problem === undefined || attempt.problem !== undefined
   }
 }
@@ -129,13 +128,4 @@ async function problemOf(
     if (!signal.aborted) throw error
     return new CliError('failed', 'the server did not respond in time')
   }
-}
-
-function isFromOlderNode(problem: CliError): boolean {
-  return isUnknownRoute(problem) || hasCode(problem, 'upgrade-pending')
-}
-
-/** An older server keeps no attempts. With the other problems, a rollback would fail as well. */
-function isExpected(problem: CliError): boolean {
-  return isFromOlderNode(problem) || problem.reason !== 'failed'
 }

@@ -2,13 +2,10 @@
 
 import { CliError } from '../../base/cli-error.ts'
 import { deployIdHeader, noDeployId } from '../../model/access.ts'
-import { deployLocksSince } from '../../store/state/kinds/deploy-locks.ts'
 import type { WireDeployLock } from '../../wire/deploys.ts'
 import type { FndClient } from '../client.ts'
 import { printable } from '../output/terminal-text.ts'
-import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
-import { reachesCommandVersion } from './old-servers/features.ts'
 
 const retryMs = 250
 /** A deploy that is already waiting outlasts an election or a restart of its node. */
@@ -52,24 +49,23 @@ async function acquire(
   app: string,
   wantedId: string | undefined,
 ): Promise<string | undefined> {
-  if (!(await reachesCommandVersion(client, deployLocksSince))) return undefined
   using _ = terminal.interrupts.explain(() => `${app} was not changed`)
   let lock = await request(client, app, wantedId, true)
   // Without the header, the deploy's own requests would wait for its lock.
-  if (lock?.has_header === false) {
+  if (lock.has_header === false) {
     terminal.note(`warning: ${app} is not locked, because a proxy removes the header Fnd-Deploy-Id`)
     await release(client, app, lock.id)
     return undefined
   }
   let shown: string | undefined
-  while (lock?.is_held === false) {
+  while (lock.is_held === false) {
     const subject = [lock.other?.holder, lock.running, lock.missing_nodes].join()
     if (subject !== shown) terminal.note(printable(waitingText(app, lock)))
     shown = subject
     lock = await request(client, app, lock.id, false)
   }
-  if (lock?.other !== undefined) terminal.note(printable(takeoverText(app, lock)))
-  return lock?.id
+  if (lock.other !== undefined) terminal.note(printable(takeoverText(app, lock)))
+  return lock.id
 }
 
 async function request(
@@ -77,7 +73,7 @@ async function request(
   app: string,
   id: string | undefined,
   isFirst: boolean,
-): Promise<WireDeployLock | undefined> {
+): Promise<WireDeployLock> {
   const headers = {
     [deployIdHeader]: id ?? noDeployId,
     ...(isFirst && { prefer: 'respond-async' }),
@@ -89,7 +85,6 @@ async function request(
       status = response.status
       return await client.read(response)
     } catch (error) {
-      if (hasCode(error, 'upgrade-pending')) return undefined
       failedMs ??= performance.now()
       const mayPass = error instanceof CliError && status >= 502 && status <= 504
       if (isFirst || !mayPass || performance.now() - failedMs > outageMsMax) throw error

@@ -7,12 +7,10 @@ import { buildBundleContent, configOf } from '../../bundler/content.ts'
 import { ofAppJson } from '../../bundler/schedules.ts'
 import { sourceHashKey } from '../../model/images/stored-image.ts'
 import { isSetToNode } from '../../model/services/runtime.ts'
-import { storedImages } from '../../store/bundles/features.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { type Existing, findExisting } from '../objects.ts'
 import { appDirAbove } from '../project/find.ts'
 import { isHandler, withStdioAdapter } from '../project/stdio-adapter.ts'
-import { tooOldError } from '../provenance.ts'
 import type { Session } from '../session.ts'
 import {
   builtImageName,
@@ -26,7 +24,6 @@ import { buildForServer } from './build/local-docker.ts'
 import { hashSources } from './build/source-hash.ts'
 import { hostFieldsFrom } from './flags/hosts.ts'
 import { namesOf } from './flags/names.ts'
-import { hasCommandVersion } from './old-servers/features.ts'
 import { deploy } from './pipeline.ts'
 import { refuseDroppedRule } from './plan/access-rules.ts'
 import { checkConflicts, digestKey, sourceKey, sourceOf } from './plan/conflicts.ts'
@@ -135,8 +132,6 @@ async function fromDockerfile(
   options: NamedOptions,
 ): Promise<BuiltFn> {
   const { client, terminal, host } = session
-  if (!(await hasCommandVersion(client, storedImages.since)))
-    throw tooOldError(client.url, 'for a Dockerfile')
   terminal.note(`mode: image (${file})`)
   const image = builtImageName(options.app, options.name)
   const build = { image, owner: options.app, dir, file, ...buildInputsOf(options, host.env) }

@@ -10,7 +10,7 @@ import { ruleOf } from './kinds.ts'
 /**
  * A command in the log: one byte of version, then JSON in UTF-8. A version says which kinds of
  * commands exist and what they mean, so it must be raised in every release that has a new kind, a
- * changed meaning, a new setting, or a new entry in `features.ts` or `bundles/features.ts`.
+ * changed meaning, a new setting, or a new entry in `features.ts`.
  */
 export const ownCommandVersion = 13
 

@@ -9,9 +9,9 @@ import { binary, type Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
-import { binaryOf, releaseOf } from '../upgrade/releases.ts'
+import { binaryOf, lastRelease } from '../upgrade/releases.ts'
 
-const faults = ['none', 'client', 'leader', 'both', 'old client'] as const
+const faults = ['none', 'client', 'leader', 'both'] as const
 const rounds = Number(process.env.OVERLAP_ROUNDS ?? faults.length)
 const waitMs = 120_000
 
@@ -83,7 +83,7 @@ test(
     await using resources = new AsyncDisposableStack()
     const { cluster, daemon } = await startCluster(resources)
     const ledger = resources.use(new Ledger())
-    const released = await binaryOf(releaseOf('a25ffae'))
+    const released = await binaryOf(lastRelease)
     const deploy = (name: string, node: Fnd, program = binary) => {
       const files = stackOf(name, `http://${daemon.gateway}:${ledger.server.port}`)
       const work = resources.use(new Workspace(node, files))
@@ -97,9 +97,8 @@ test(
       const first = deploy(`a${round}`, cluster.node(round % 3))
       const begun = until(() => ledger.migration?.name === first.name, 'a migration', waitMs)
       expect(await Promise.race([begun, first.ended])).toBe(true)
-      const program = fault === 'old client' ? released : binary
-      const second = deploy(`b${round}`, cluster.node((round + 1) % 3), program)
-      if (program === binary) await second.prints('it is running the command of migrate')
+      const second = deploy(`b${round}`, cluster.node((round + 1) % 3))
+      await second.prints('it is running the command of migrate')
       const third = deploy(`c${round}`, cluster.node((round + 2) % 3))
       await third.prints('waiting for another deploy')
       // Every other fault comes during the migration, and the others at some time after it.
@@ -118,13 +117,13 @@ test(
         codes.push(
           output.startsWith('0 ') ? 0 : output.replace(/ .*?(?=^fnd: |^error|$(?!\n))/ms, ' '),
         )
-        const mayFail = killsLeader || program === released || (killsClient && one === first)
+        const mayFail = killsLeader || (killsClient && one === first)
         if (!mayFail) expect(output).toStartWith('0 ')
         if (output.startsWith('0 ')) expect(ledger.migrated, output).toContain(one.name)
       }
       console.log(`round ${round}, fault ${fault}: ${codes.join(', ')}`)
       expect(ledger.violations).toEqual([])
-      if (killsLeader || program === released) continue
+      if (killsLeader) continue
       expect(await third.work.get('/t/shop/web/')).toBe(`${third.name}\n`)
       expect(ledger.started).toContain(third.name)
     }

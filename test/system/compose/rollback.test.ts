@@ -2,9 +2,7 @@
 import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { runOnTerminal } from '../../deploy/terminal.ts'
-import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
-import { binaryOf, releaseOf } from '../upgrade/releases.ts'
 import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
 
 setDefaultTimeout(600_000)
@@ -91,41 +89,4 @@ test('a stack goes back in order and without jobs, also from a failed deploy', a
   expect(await user.sh('web', showValues)).toBe('good good')
   user.write({ 'compose.yaml': JSON.stringify({ name: 'shop', services: stackOf(1), ...top }) })
   await user.ok('diff compose.yaml --exit-code')
-})
-
-test('records begin when the last node is upgraded, also for the released client', async () => {
-  const client = await binaryOf(releaseOf('a25ffae'))
-  await using cluster = await LocalCluster.start(3, () => env, client)
-  const fnd = cluster.node(0)
-  await using _ = {
-    [Symbol.asyncDispose]: async () =>
-      void (await Promise.all(cluster.nodes.map(one => one.stop()))),
-  }
-  using user = new MountingStack(fnd, 'old', values('one'))
-  const job = shellService([], { ports: [], command: 'true', restart: 'no', env_file: 'web.env' })
-  const depends_on = { job: { condition: 'service_completed_successfully' } }
-  const services = {
-    job,
-    web: shellService([], { env_file: 'web.env', secrets: ['key'], depends_on }),
-  }
-  const upgrade = async (at: number): Promise<void> => {
-    await cluster.node(at).stop()
-    await cluster.node(at).start()
-    await cluster.waitUntilHealthy()
-  }
-  await user.deploy(services, { top, client })
-  expect(await user.fails('rollback old')).toContain('too old to record deploys')
-  await upgrade(0)
-  user.write(values('two'))
-  await user.deploy(services, { top })
-  expect(await user.fails('rollback old')).toContain('a node still runs an older fnd')
-  await upgrade(1)
-  await upgrade(2)
-  await until(async () => !(await user.fails('rollback old')).includes('older fnd'))
-
-  user.write(values('three'))
-  await user.deploy(services, { top, client })
-  expect(await user.json('versions old')).toHaveLength(1)
-  await user.ok('rollback old')
-  expect(await user.sh('web', showValues)).toBe('two two')
 })

@@ -4,14 +4,12 @@ import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import type { Browser } from 'playwright-core'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import type { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { open } from '../../ports/tcp-client.ts'
-import { until } from '../../until.ts'
 import { startBrowser } from '../clients/browser.ts'
 import { runSteps, storyMs } from '../story.ts'
-import { binaryOf, releaseOf } from '../upgrade/releases.ts'
 import { databaseFiles } from './database.ts'
 import { loginLink, startCluster } from './setup.ts'
 import { Tab } from './tab.ts'
@@ -181,27 +179,3 @@ test("a token of another app learns nothing of a function's memory", async () =>
   expect(await (await ask(id)).json()).toEqual({ items: [] })
   expect((await ask(Array.from({ length: 101 }, (_, at) => at).join())).status).toBe(400)
 })
-
-test('on an older node, a database has its memory, and no figure is made up', async () => {
-  const older = await binaryOf(releaseOf('2d20a8e'))
-  await using mixed = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '2s' }, older)
-  await mixed.restart(0)
-  using user = new Workspace(mixed.node(0), files)
-  await user.ok('deploy db --app shop --name db --tcp 5432 --volume data --memory 256')
-  await user.ok('volumes move shop/db 2')
-  const runsThere = async () => (await user.json('fns show shop/db')).instances[0]?.node === 2
-  await until(runsThere, 'the database runs on the older node', 60_000)
-  using restore = new DisposableStack()
-  restore.adopt(tab, shared => {
-    tab = shared
-  })
-  tab = await Tab.open(browser, await loginLink(mixed.node(0)))
-  await visit('/functions/shop/db')
-  await tab.sees('once all nodes are upgraded', tab.card('Service'))
-  await tab.sees(/^([5-9]\d|1\d\d) of 256 MiB$/, figureOf('Memory'))
-  for (const name of ['Connections', 'Restarts']) await tab.sees('–', figureOf(name))
-  expect(await tab.card('Calls').count()).toBe(0)
-  // The page would report that its cluster is gone.
-  await tab.page.close()
-  expect(tab.problems).toEqual([])
-}, 1_200_000)

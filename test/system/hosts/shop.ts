@@ -8,7 +8,7 @@ import { until } from '../../until.ts'
 import { serviceImageOf } from '../docker/service-images.ts'
 import { Section } from '../manual/section.ts'
 import type { RootShell } from '../service/root-shell.ts'
-import { allReleases, binaryOf } from '../upgrade/releases.ts'
+import { binaryOf, lastRelease } from '../upgrade/releases.ts'
 
 export type Tool = 'docker' | 'podman'
 
@@ -56,7 +56,7 @@ ExecStop=/bin/sh -c 'until [ -e /run/may-stop ]; do sleep 0.1; done'
 export async function prepareFiles(scratch: string): Promise<Record<string, string>> {
   const image = join(scratch, 'postgres.tar')
   writeFileSync(image, await buffer(serviceImageOf('postgres').tar))
-  const released = await binaryOf(allReleases.reduce((_, later) => later))
+  const released = await binaryOf(lastRelease)
   return { fnd: binary, released, 'postgres.tar': image }
 }
 

@@ -56,14 +56,10 @@ test('a function that had the setting under 0.8.0 keeps working without Node', a
     'early.ts': names,
     'bun.ts': `export default () => Bun.version && 'embedded'`,
   })
-  for (const file of ['old.ts', 'bun.ts'])
+  for (const file of ['old.ts', 'early.ts', 'bun.ts'])
     expect(await user.start(`deploy ${file} --runtime node`, { program: released }).ended).toMatch(
       /^0 /,
     )
-  // This command line is newer than its server.
-  expect((await user.run('deploy early.ts --runtime node')).stderr).toContain(
-    'runtime has no effect',
-  )
 
   const runtimes = () =>
     Promise.all(['old', 'early', 'bun'].map(name => user.get(`/t/default/${name}`)))

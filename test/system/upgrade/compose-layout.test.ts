@@ -1,8 +1,6 @@
 /** 0.8.0 created no subfolders of an unsynced mount, and ignored the modes of secrets. */
 
 import { expect, test } from 'bun:test'
-import { symlinkSync } from 'node:fs'
-import { join } from 'node:path'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { MountingStack, makeShellImage, shellService } from '../compose/mounting-stack.ts'
@@ -30,11 +28,6 @@ test('a deploy after the upgrade adds subfolders, and restarts no database', asy
   const db = dbWith('0400')
   await stack.deploy({ db }, { top, client: released })
   expect(await stack.sh('db', 'touch /tmp/run; ls /dumps')).toBe('')
-  using linked = new MountingStack(fnd, 'linked', { 'conf/a': '' })
-  symlinkSync('/conf/a', join(linked.dir, 'conf/b'))
-  const refusal = await linked.deploy({ web: shellService(['./conf:/conf:ro']) }, { code: 1 })
-  expect(refusal).toContain('too old for links that leave a mounted folder')
-  expect(await stack.deploy({ db }, { top })).toContain('after the upgrade: volume_subfolders')
 
   await fnd.stop('SIGKILL')
   await fnd.start()
@@ -44,7 +37,6 @@ test('a deploy after the upgrade adds subfolders, and restarts no database', asy
   expect(await stack.sh('db', read)).toBe('run 444')
   expect(await stack.deploy({ db }, { top })).toContain('db keeps the modes')
   expect(await stack.sh('db', read)).toBe('run daily 444')
-  await stack.deploy({ db }, { top, client: released })
   await stack.deploy({ db }, { top })
   expect(await stack.sh('db', read)).toBe('run daily 444')
 

@@ -42,7 +42,6 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
   await stack.sh('web', 'printf B > /system/b; printf W > /site.conf')
   await stack.sh('worker', 'printf C > /system/c')
   await stack.sh('apart', 'printf P > /site.conf')
-  expect(await stack.deploy(services)).toContain('keeping it needs a newer fnd')
 
   await fnd.stop('SIGKILL')
   await fnd.start()
@@ -62,10 +61,6 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
   expect(await containers(ofDatabase)).toEqual(database)
   expect(await stack.deploy(services)).not.toMatch(/no longer discarded|db.key;/)
   expect(next).toContain('can still read /db.key;')
-
-  stack.write({ 'public/system/a': '3' })
-  await stack.deploy(services, { client: released })
-  expect(await stack.sh('web', 'cat /system/* /site.conf')).toBe('3BCDW')
 
   const [, ...commands] = /own copy .* run fnd (.*), fnd (.*) and fnd (.*), and/.exec(next) ?? []
   expect(commands).toHaveLength(3)

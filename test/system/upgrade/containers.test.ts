@@ -26,7 +26,7 @@ functions:
   client: { image: 'echo:1', pull: never, start: /client, port: 80, min_instances: 1 }
 `
 
-test.each(['b939a12', 'a25ffae'])(
+test.each(['b939a12', 'e28ea66'])(
   'an upgrade from %s restarts no database, and an uninstall after a crash stops it',
   async commit => {
     const released = await binaryOf(releaseOf(commit))

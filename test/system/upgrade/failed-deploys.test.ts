@@ -1,9 +1,9 @@
-/** Rollbacks after failed deploys, with a server, records and a client of 0.8.0. */
+/** Rollbacks after failed deploys, with the server and the client of the last release. */
 import { expect, test } from 'bun:test'
 import { respondsWith, Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { binaryOf, releaseOf } from './releases.ts'
+import { binaryOf, lastRelease } from './releases.ts'
 
 /** A service with a volume has no trial start, so a broken one is stored before it fails. */
 function release(pay: string, web: string) {
@@ -18,7 +18,7 @@ services: { web: { code: web, start: node server.js, volumes: [data] } }`,
 }
 
 test('a failed deploy is undone before and after the upgrade, also by the old client', async () => {
-  const old = await binaryOf(releaseOf('d661c39'))
+  const old = await binaryOf(lastRelease)
   await using fnd = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
   await fnd.start(old)
   using work = new Workspace(fnd)

@@ -1,8 +1,10 @@
 /** What happens to nodes, clients and servers of releases before the last one. */
 import { expect, setDefaultTimeout, test } from 'bun:test'
 import { cli, clusterTimeoutMs } from '../../cluster-e2e/local-cluster.ts'
+import { Workspace } from '../../deploy/workspace.ts'
+import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { binaryOf, releaseOf } from './releases.ts'
+import { binaryOf, lastRelease, releaseOf } from './releases.ts'
 import { startOldCluster } from './stopped-cluster.ts'
 
 setDefaultTimeout(600_000)
@@ -38,3 +40,23 @@ test.each(['ae7da61', 'd661c39'])(
     expect(await (await call()).text()).toBe('hello')
   },
 )
+
+test('an older server and an older client each get one message, and nothing changes', async () => {
+  const older = await binaryOf(releaseOf('d661c39'))
+  await using fnd = new Fnd({ FND_SPARE_WORKERS: '0' })
+  await fnd.start(older)
+  using work = new Workspace(fnd, { 'a.js': "export default () => 'a'" })
+  for (const line of ['deploy a.js', 'apps list', 'apps create shop']) {
+    expect(await work.start(line).ended).toMatch(
+      /^1 error: the server at \S+ is too old for this client, which needs fnd 0\.9\.0 .*\nhint: .*\n$/,
+    )
+  }
+  await fnd.stop()
+  await fnd.start()
+  expect(await work.start('deploy a.js', { program: older }).ended).toMatch(
+    /^[12] .*error: This client is too old for the server\. Install/s,
+  )
+  expect((await fnd.api('GET', '/v2/apps')).items).toEqual([])
+  const program = await binaryOf(lastRelease)
+  expect(await work.start('deploy a.js', { program }).ended).toStartWith('0 ')
+})

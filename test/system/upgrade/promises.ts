@@ -5,13 +5,12 @@
 import { describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
 import { RedisClient } from 'bun'
-import { floor } from '../../../src/model/floor.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { enqueue, stateOf, waitForResult } from '../../e2e/queued.ts'
 import { ledgerFiles } from '../../volumes/ledger.ts'
 import { commandsOf, routesOf } from './interface.ts'
-import { binaryOf, type Release } from './releases.ts'
+import { binaryOf, lastRelease, type Release } from './releases.ts'
 import { startOldCluster } from './stopped-cluster.ts'
 
 const env = { FND_SPARE_WORKERS: '0' }
@@ -154,7 +153,7 @@ async function checkData(release: Release): Promise<void> {
   await server.start()
   for (const check of checks) await check(server)
   expect(await codesOf(binary)).toEqual(codes)
-  if (isSupported(release)) expect(await codesOf(old)).toEqual(codes)
+  if (release === lastRelease) expect(await codesOf(old)).toEqual(codes)
   await server.stop()
 
   await using restored = new Fnd(env)
@@ -182,15 +181,11 @@ async function checkStoppedCluster(release: Release): Promise<void> {
   }
 }
 
-function isSupported({ commandVersion }: Release): boolean {
-  return commandVersion >= floor.commandVersion
-}
-
 /** Several files share the releases, because building all of them takes too long for one job. */
 export function testPromisesOf(releases: readonly Release[]): void {
   setDefaultTimeout(600_000)
   describe.each([...releases])('$commit', release => {
-    if (isSupported(release)) {
+    if (release === lastRelease) {
       test('its commands, options, routes and fields still exist', () => checkInterface(release))
     }
 

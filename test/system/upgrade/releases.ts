@@ -10,9 +10,20 @@ export interface Release {
   readonly commandVersion: number
 }
 
-export const releases: readonly Release[] = [
+/** The last release is the floor: the only one that runs beside this build. */
+export const lastRelease: Release = { commit: 'e28ea66', commandVersion: 12 }
+
+/** From the oldest to the latest. */
+export const allReleases: readonly Release[] = [
   { commit: 'ae7da61', commandVersion: 3 },
   { commit: 'f532011', commandVersion: 5 },
+  { commit: '8d0b644', commandVersion: 6 },
+  { commit: 'd462eb3', commandVersion: 7 },
+  { commit: '2d20a8e', commandVersion: 8 },
+  { commit: 'b939a12', commandVersion: 9 },
+  { commit: 'a25ffae', commandVersion: 10 },
+  { commit: 'd661c39', commandVersion: 11 },
+  lastRelease,
 ]
 
 const root = join(import.meta.dir, '../../..')
@@ -31,8 +42,9 @@ const buildScript = `
   mv dist/fnd "$2"`
 
 /** The path of the binary. The first call for a release takes about a minute. */
-export async function binaryOf({ commit }: Release): Promise<string> {
-  const binary = join(cache, `fnd-${commit}`)
+export async function binaryOf(release: Release): Promise<string> {
+  const { commit } = release
+  const binary = pathOf(release)
   mkdirSync(cache, { recursive: true })
   // Test files run at the same time, and the first one builds for all.
   const locked = ['flock', '-o', `${binary}.lock`]
@@ -42,19 +54,13 @@ export async function binaryOf({ commit }: Release): Promise<string> {
   return binary
 }
 
-/** These understand nearly all that this release does, so they have a test of their own. */
-export const recentReleases: readonly Release[] = [
-  { commit: '8d0b644', commandVersion: 6 },
-  { commit: 'd462eb3', commandVersion: 7 },
-  { commit: '2d20a8e', commandVersion: 8 },
-  { commit: 'b939a12', commandVersion: 9 },
-  { commit: 'a25ffae', commandVersion: 10 },
-  { commit: 'd661c39', commandVersion: 11 },
-  { commit: 'e28ea66', commandVersion: 12 },
-]
+export function isBelowFloor(program: string): boolean {
+  return allReleases.some(one => one !== lastRelease && program === pathOf(one))
+}
 
-/** From the oldest to the latest. */
-export const allReleases: readonly Release[] = [...releases, ...recentReleases]
+function pathOf({ commit }: Release): string {
+  return join(cache, `fnd-${commit}`)
+}
 
 export function releaseOf(commit: string): Release {
   const release = allReleases.find(one => one.commit === commit)

@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { binary } from '../../e2e/fnd.ts'
 import { rounds, seed } from '../../seed.ts'
 import { until } from '../../until.ts'
-import { binaryOf, releaseOf } from './releases.ts'
+import { binaryOf, lastRelease } from './releases.ts'
 import { type Call, callFrom } from './same-calls/calls.ts'
 import { Choices } from './same-calls/choices.ts'
 import { differencesOf, factsOf, violationsOf } from './same-calls/compare.ts'
@@ -30,7 +30,7 @@ const stack = new AsyncDisposableStack()
 let sides: readonly [reference: Side, current: Side]
 
 beforeAll(async () => {
-  const reference = process.env.FND_CALLS_REFERENCE ?? (await binaryOf(releaseOf('d661c39')))
+  const reference = process.env.FND_CALLS_REFERENCE ?? (await binaryOf(lastRelease))
   sides = [stack.use(new Side(reference)), stack.use(new Side(binary))]
   const starts = sides.map(side => side.start(deployed, runtime))
   // A side that is still starting could not be stopped.

@@ -16,12 +16,11 @@ const resources = new AsyncDisposableStack()
 let failed: SharedFolderStack
 let repeated: SharedFolderStack
 let media: MountingStack
-let released: string
 let startedBefore: string
 const mediaServices = { web: shellService(['./uploads:/uploads']) }
 
 beforeAll(async () => {
-  released = await binaryOf(releaseOf('d661c39'))
+  const released = await binaryOf(releaseOf('d661c39'))
   const daemon = resources.use(await Daemon.start({ bridge: true }))
   await makeShellImage(daemon.docker)
   const fnd = resources.use(new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
@@ -62,7 +61,7 @@ test('the upgrade changes no file, and the rollback of its failed deploy does', 
 
 test("the repeat of its failed deploy runs the job on that deploy's files", async () => {
   expect(await repeated.pages()).toBe('one one one')
-  await repeated.release('two', { client: released })
+  await repeated.release('two')
   expect([await repeated.pages(), await repeated.sh('web', 'cat /data/seen')]).toEqual([
     'two two two',
     'two',

@@ -3,10 +3,10 @@ import { expect, test } from 'bun:test'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Ledger, ledgerFiles } from '../../volumes/ledger.ts'
-import { binaryOf, releaseOf } from './releases.ts'
+import { binaryOf, lastRelease } from './releases.ts'
 
 test('upgraded nodes go back to the last release, and lose no write', async () => {
-  const released = await binaryOf(releaseOf('a25ffae'))
+  const released = await binaryOf(lastRelease)
   await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' }, released)
   const [first, second] = [cluster.node(0), cluster.node(1)]
   using user = new Workspace(first, ledgerFiles)

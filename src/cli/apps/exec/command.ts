@@ -1,13 +1,10 @@
 /** `fnd exec` and `fnd enter`: run a command on the server, connected to this process's streams. */
 import { CliError, CommandExit } from '../../../base/cli-error.ts'
-import { enterWorkdirSince } from '../../../model/images/enter.ts'
 import { userPattern } from '../../../model/images/user.ts'
 import type { ExecEvent, ExecRequest } from '../../../wire/exec.ts'
 import type { RouteResponse } from '../../client.ts'
-import { reachesCommandVersion } from '../../deploy/old-servers/features.ts'
 import { fnArgumentHelp } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
-import { isUnknownRoute, tooOldError } from '../../provenance.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { Input, windowSize } from './input.ts'
 
@@ -72,10 +69,6 @@ async function enter(
     })
   }
   const { fn } = await requireFn(client, name)
-  if (workdir !== undefined && !(await reachesCommandVersion(client, enterWorkdirSince))) {
-    const advice = "upgrade fnd on every node, or write: -- 'cd <dir> && <command>'"
-    throw tooOldError(client.url, 'for --workdir', advice)
-  }
   const body = { command, user, workdir, terminal: terminalOf(session) }
   const response = await client.open('POST /fnd/v1/fns/:fn_id/enter', { fn_id: fn.id, body })
   await follow(session, { verb: 'enter', name, fnId: fn.id }, response)
@@ -95,11 +88,7 @@ async function follow(
   response: RouteResponse<`POST /fnd/v1/fns/:fn_id/${'exec' | 'enter'}`>,
 ): Promise<never> {
   const { client, terminal } = session
-  if (!response.ok || response.body === null) {
-    const failure = await client.failure(response)
-    if (!isUnknownRoute(failure)) throw failure
-    throw tooOldError(client.url, `for fnd ${verb}`)
-  }
+  if (!response.ok || response.body === null) throw await client.failure(response)
   using input = new Input(client, terminalOf(session) !== undefined)
   for await (const line of response.lines(untilLost(response.body, input.refused))) {
     if (line.event === 'started') input.sendTo({ fn_id: fnId, exec_id: line.id })

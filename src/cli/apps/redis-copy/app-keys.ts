@@ -3,7 +3,6 @@ import { CliError } from '../../../base/cli-error.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import type { FndClient } from '../../client.ts'
 import { requireApp } from '../../objects.ts'
-import { isUnknownRoute } from '../../provenance.ts'
 import { ErrorReply, encodeCommand, failProtocol, ReplyReader, type Send } from './resp.ts'
 
 /** Below the default body limit of nginx, and small enough to hold up no other app. */
@@ -20,14 +19,6 @@ function nextBody(commands: readonly Bytes[], start: number): Buffer {
   return Buffer.from(text, 'latin1')
 }
 
-async function failureOf(client: FndClient, response: Response): Promise<CliError> {
-  const failure = await client.failure(response)
-  if (!isUnknownRoute(failure)) return failure
-  return new CliError('failed', 'this server is too old to import or export Redis keys', {
-    hint: 'upgrade fnd on all nodes',
-  })
-}
-
 export async function openAppKeys(client: FndClient, app: string): Promise<Send> {
   const app_id = (await requireApp(client, app)).id
   const headers = { 'content-type': 'application/octet-stream' }
@@ -39,7 +30,7 @@ export async function openAppKeys(client: FndClient, app: string): Promise<Send>
       const start = replies.length
       const input = { app_id, headers, bytes: nextBody(encoded, start) }
       const response = await client.open('POST /fnd/v1/apps/:app_id/redis/commands', input)
-      if (!response.ok) throw await failureOf(client, response)
+      if (!response.ok) throw await client.failure(response)
       const body = await response.arrayBuffer().catch((cause: unknown) => {
         throw new CliError('unreachable', `lost the connection to ${client.url}`, { cause })
       })

@@ -6,11 +6,9 @@ import { basename, dirname, join, posix, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
 import { checkLocalName } from '../../../bundler/platform.ts'
-import { namedVolumesSince } from '../../../model/volumes/volume.ts'
 import { unpackInto } from '../../../volumes/copying/archive.ts'
 import { describeChange } from '../../../volumes/copying/outcome.ts'
 import { type Merged, mergeInto } from '../../../volumes/disk/merge.ts'
-import { hasCommandVersion } from '../../deploy/old-servers/features.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, requireShared, requireVolume } from './find.ts'
 import { LocalSource } from './local-source.ts'
@@ -65,8 +63,6 @@ async function copyIn(
   keepsOwners: boolean,
 ): Promise<void> {
   const { client } = session
-  if (keepsOwners && !(await hasCommandVersion(client, namedVolumesSince)))
-    throw new CliError('failed', '--keep-owners needs a newer fnd on every node')
   await confirmDiscards(session, volume)
   const local = new LocalSource(realpathSync(source), basename(resolve(source)), keepsOwners)
   const isIntoDirectory = path.endsWith('/') && statSync(source).isFile()

@@ -5,41 +5,20 @@ import type { SavedApp } from '../../../backup/one-app/saved-app.ts'
 import type { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
 import { storedHashesOf } from '../../../model/images/stored-image.ts'
-import {
-  allowFromSetting,
-  appNetworkSince,
-  isolatedSetting,
-  withoutMarker,
-} from '../../../model/network/app-network.ts'
 import { publishedPortsIn, publishedPortsOf } from '../../../model/network/published-ports.ts'
 import type { Annotations } from '../../../model/objects.ts'
 import { hostsOf } from '../../../model/routing/hosts.ts'
 import { labelOf, overlaps } from '../../../model/settings/sections/published.ts'
 import { restoringSetting } from '../../../model/settings/settings.ts'
 import type { FndClient } from '../../client.ts'
-import { hasCommandVersion } from '../../deploy/old-servers/features.ts'
 import { listApps, listFns, listTriggers } from '../../objects.ts'
-import { tooOldError } from '../../provenance.ts'
 import type { OpenedPoint } from '../point.ts'
 import { findTakenHost, mountedVolumes } from './plan.ts'
 
 export async function checkServer(client: FndClient): Promise<void> {
-  // This route came with `fnd stop`, on which the restore depends.
-  const response = await client.open('GET /fnd/v1/services', { query: {} })
-  if (response.status === 404) throw tooOldError(client.url, 'to restore one app')
-  if (!response.ok) throw await client.failure(response)
   const { role } = await client.request('GET /fnd/v1/whoami')
   if (role === 'admin') return
   throw new CliError('failed', `a restore needs the role admin, and this token has ${role}`)
-}
-
-/** Returns the app as the cluster can store it. An older one has no names for services. */
-export async function fitToServer(client: FndClient, saved: SavedApp): Promise<SavedApp> {
-  if (await hasCommandVersion(client, appNetworkSince)) return saved
-  const annotations = withoutMarker(saved.app.annotations)
-  if (isolatedSetting in annotations || allowFromSetting in annotations)
-    throw tooOldError(client.url, 'to restore an app with the settings isolated or allow-from')
-  return { ...saved, app: { ...saved.app, annotations } }
 }
 
 /** What the app needs and the backup lacks, once its volumes have been fetched. */

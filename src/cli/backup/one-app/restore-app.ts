@@ -39,7 +39,6 @@ import {
   checkPortsAreFree,
   checkServer,
   findLoss,
-  fitToServer,
   lossError,
 } from './checks.ts'
 import { sendCode, sendKeys, sendVolumes } from './contents.ts'
@@ -85,7 +84,7 @@ export async function restoreApp(
   )
   const isPoint = point !== undefined
   const alternative = isPoint ? 'choose an earlier point with --at' : 'use another backup'
-  const original = readApp(backup, flags.app, alternative)
+  const original = readApp(backup, flags.app, client.clusterVersion, alternative)
   await backup.fetchVolumes(mountedVolumes(original)).catch(explainFullDisk)
   checkIsNotRestoring(original, alternative)
   const loss = findLoss(backup, original)
@@ -94,7 +93,7 @@ export async function restoreApp(
     return await restoreApp(session, { backup: earlier, point: earlier }, flags)
   }
   const present = await findPresent(client, name)
-  const saved = await fitToServer(client, isCopy ? copyOf(original, name, present) : original)
+  const saved = isCopy ? copyOf(original, name, present) : original
   await checkHostsAreFree(client, saved)
   await checkPortsAreFree(client, saved)
 
@@ -186,9 +185,14 @@ async function fallBack(
   return open()
 }
 
-function readApp(backup: UnpackedBackup, name: string, alternative: string): SavedApp {
+function readApp(
+  backup: UnpackedBackup,
+  name: string,
+  version: number,
+  alternative: string,
+): SavedApp {
   try {
-    return backup.readApp(name)
+    return backup.readApp(name, version)
   } catch (cause) {
     if (!(cause instanceof FndError && cause.code === 'app-not-found')) throw cause
     throw new CliError('not-found', cause.message, { hint: `if it was deleted, ${alternative}` })
@@ -228,7 +232,6 @@ async function replaceApp(
   }
 }
 
-/** A cluster with a node of an older release refuses this first change. */
 async function markAsRestoring(
   session: Session,
   { app: { name, shape } }: SavedApp,

@@ -1,10 +1,8 @@
 /** Guards a deploy against a forgotten file or profile. */
 
 import { CliError } from '../../../base/cli-error.ts'
-import { deployRecordsSince } from '../../../model/deploys/record.ts'
 import type { FndClient } from '../../client.ts'
 import { isInteractive, requireWord } from '../../confirm.ts'
-import { commonCommandVersion } from '../../deploy/old-servers/features.ts'
 import type { DeployOptions } from '../../deploy/types.ts'
 import { findApp, listTriggers } from '../../objects.ts'
 import { printable } from '../../output/terminal-text.ts'
@@ -18,8 +16,7 @@ import { argumentsOf, describeMissing, rememberedIn, type Selection } from './se
 
 async function fetchRemembered(client: FndClient, name: string): Promise<Selection | undefined> {
   const app = name === '' ? undefined : await findApp(client, name)
-  if (app === undefined || (await commonCommandVersion(client)) < deployRecordsSince)
-    return undefined
+  if (app === undefined) return undefined
   const { items } = await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id })
   return rememberedIn(items)
 }

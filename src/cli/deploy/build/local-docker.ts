@@ -18,7 +18,7 @@ import { exposedPortsOf } from '../../../model/network/tunnel-ports.ts'
 import type { SavedImage } from '../../../store/bundles/images/saved.ts'
 import { runTool } from '../../project/run-tool.ts'
 import type { Session } from '../../session.ts'
-import { platformsOf } from '../old-servers/features.ts'
+import { platformsOf } from '../server.ts'
 import {
   imageIdOf,
   isPodman,

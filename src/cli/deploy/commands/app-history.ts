@@ -13,7 +13,6 @@ import { sendChange } from '../../changes.ts'
 import { isInteractive, requireWord } from '../../confirm.ts'
 import { formatTable } from '../../output/table.ts'
 import { printable } from '../../output/terminal-text.ts'
-import { isUnknownRoute, tooOldError } from '../../provenance.ts'
 import { followRollouts } from '../../rollouts.ts'
 import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
@@ -25,22 +24,13 @@ const heading = ['DEPLOY', 'DEPLOYED', 'AUTHOR', 'COMMIT', 'CHANGED', 'FILES', '
 const rollbackRoute = 'POST /fnd/v1/apps/:app_id/rollback'
 
 export async function listDeploys(session: Session, app: WireApp): Promise<void> {
-  const { items } = await session.client
-    .request('GET /fnd/v1/apps/:app_id/deploys', {
-      app_id: app.id,
-    })
-    .catch(explainOldServer(session))
+  const { items } = await session.client.request('GET /fnd/v1/apps/:app_id/deploys', {
+    app_id: app.id,
+  })
   const empty = `${app.name} has no recorded deploy; for the versions of services, run: fnd versions`
   await session.print(items, () =>
     items.length > 0 ? formatTable(heading, items.map(rowOf)) : empty,
   )
-}
-
-function explainOldServer({ client }: Session): (error: unknown) => never {
-  return error => {
-    if (!isUnknownRoute(error)) throw error
-    throw tooOldError(client.url, 'to record deploys', 'name one service, as app/name')
-  }
 }
 
 function rowOf(one: WireDeployRecord): string[] {
@@ -74,9 +64,7 @@ async function planAndUndo(
 ): Promise<WireRollback> {
   const { client, terminal } = session
   const input = { app_id: app.id, body: { ...wanted, dry_run: true } }
-  const plan = await client
-    .read(await client.open(rollbackRoute, input))
-    .catch(explainOldServer(session))
+  const plan = await client.read(await client.open(rollbackRoute, input))
   const { deploy, failed_tries: tries = [] } = plan
   const body = { ...wanted, deploy: deploy.number }
   if (deploy.number === 0) {

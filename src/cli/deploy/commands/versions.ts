@@ -15,7 +15,6 @@ import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import type { ShownAnnotations } from '../../output/schedule-text.ts'
 import { formatTable } from '../../output/table.ts'
-import { isUnknownRoute } from '../../provenance.ts'
 import { findRollout } from '../../rollouts.ts'
 import { checkServices, type Expectation } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
@@ -138,9 +137,9 @@ async function stopsAtAttempt(
   session: Session,
   { path, fnId, versions }: History,
 ): Promise<boolean> {
-  const { attempt } = await session.client
-    .request('DELETE /fnd/v1/fns/:fn_id/deploy-attempt', { fn_id: fnId })
-    .catch(error => (isUnknownRoute(error) ? { attempt: null } : Promise.reject(error)))
+  const { attempt } = await session.client.request('DELETE /fnd/v1/fns/:fn_id/deploy-attempt', {
+    fn_id: fnId,
+  })
   if (attempt === null || attempt.changed) return false
   session.terminal.note(describeAttempt(path, attempt))
   await session.print(

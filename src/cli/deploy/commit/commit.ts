@@ -3,7 +3,6 @@
 import { sendChange, unansweredText } from '../../changes.ts'
 import { watchRollouts, withRolloutFailure } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
-import { takesSingleProjects } from '../old-servers/features.ts'
 import { skipsTrialStart, startsInRollout } from '../plan/stateful.ts'
 import type { Committed, DeployRequest } from '../types.ts'
 import { explainFailure, readFailure, readResult } from './response.ts'
@@ -11,8 +10,6 @@ import { explainFailure, readFailure, readResult } from './response.ts'
 /** Returns before the rollouts have ended. Throws `CliError` if code does not start. */
 export async function commit(session: Session, request: DeployRequest): Promise<Committed> {
   const { client } = session
-  if (!(await takesSingleProjects(client)))
-    return (await import('../old-servers/commit.ts')).commitOnOldServer(session, request)
   const { fns, sent } = request
   // A service that has finished since an earlier step must not run twice in one deploy.
   const functions = request.body.functions.map(fn =>

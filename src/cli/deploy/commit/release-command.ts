@@ -7,8 +7,6 @@ import { sendChange } from '../../changes.ts'
 import { printable } from '../../output/terminal-text.ts'
 import { followRollouts } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
-import { takesSingleProjects } from '../old-servers/features.ts'
-import { releaseCauseIn } from '../old-servers/messages.ts'
 import type { DeployRequest, UploadedFn } from '../types.ts'
 
 const presumedJobNoteMs = 30_000
@@ -141,10 +139,8 @@ async function showEvents(
   }
 }
 
-async function openRelease(session: Session, request: DeployRequest, signal: AbortSignal) {
+function openRelease(session: Session, request: DeployRequest, signal: AbortSignal) {
   const { body } = request
-  if (body.is_single && !(await takesSingleProjects(session.client)))
-    return (await import('../old-servers/commit.ts')).openOldRelease(session, request, signal)
   const describe = () => `${body.name} was not deployed`
   return sendChange(session, 'POST /fnd/v1/projects/release', { body, signal }, describe)
 }
@@ -160,7 +156,7 @@ function failureOf(
   }
   const subject = `the release command${line.fn === undefined ? '' : ` of ${line.fn}`}`
   const message = `${subject} failed, and nothing was deployed: ${line.message}`
-  const { cause = releaseCauseIn(line.message) } = line
+  const { cause } = line
   // The messages of these causes carry their own advice.
   if (cause === 'aborted' || cause === 'node-memory') return new CliError('failed', message)
   if (cause === 'out-of-memory')

@@ -9,7 +9,6 @@ import { containerRuntime, pidOneHintFor } from '../../../model/images/service.t
 import { reachedLimitHintFor } from '../../../model/services/reached-limits.ts'
 import { volumeFlagsWith } from '../../../model/volumes/volume-settings.ts'
 import { plainText } from '../../output/terminal-text.ts'
-import { namesPrivatePort } from '../old-servers/messages.ts'
 
 /** What hints need to know about the function. */
 export interface HintContext {
@@ -201,7 +200,7 @@ function hintFor(
   const { omitted, secretAdvice, volumes } = failed
   const limitHint = cause === 'exit' ? reachedLimitHintFor(output) : undefined
   if (limitHint !== undefined) return limitHint
-  if (private_port !== undefined || namesPrivatePort(reason)) return tcpHint
+  if (private_port !== undefined) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
   if (cause === 'unhealthy' && reason.includes('cannot be executed')) return missingCheckHint

@@ -12,7 +12,6 @@ import type { ShownAnnotations } from '../../output/schedule-text.ts'
 import { printable } from '../../output/terminal-text.ts'
 import type { Session } from '../../session.ts'
 import { percentOf } from '../flags/code-options.ts'
-import { adoptsSchedules } from '../old-servers/features.ts'
 
 export interface Adoption {
   readonly declared: readonly DeclaredSchedule[]
@@ -24,8 +23,6 @@ export interface Adoption {
   /** Why none of the declared schedules can be adopted. */
   readonly obstacle?: string | undefined
 }
-
-const tooOldText = 'a node is too old for it; upgrade, and deploy again'
 
 /** Returns the annotations to deploy, and a note for each schedule that is left out. Pure. */
 export function planAdoption({ declared, stored, isPruned, isStaged, obstacle }: Adoption) {
@@ -78,16 +75,13 @@ function leftOutNote(
 
 /** `planAdoption` for one deploy. Prints its notes after `label`. */
 export async function adoptSchedules(
-  { client, terminal }: Session,
+  { terminal }: Session,
   adoption: Adoption,
   { prune: isPruned, ...options }: { readonly prune?: boolean; readonly traffic?: number | false },
   label: string,
 ): Promise<ShownAnnotations> {
   const isStaged = (percentOf(options) ?? 100) < 100
-  const isTooOld =
-    adoption.declared.length > 0 && !(await adoptsSchedules(client, adoption.declared))
-  const obstacle = adoption.obstacle ?? (isTooOld ? tooOldText : undefined)
-  const { annotations, notes } = planAdoption({ ...adoption, isPruned, isStaged, obstacle })
+  const { annotations, notes } = planAdoption({ ...adoption, isPruned, isStaged })
   for (const note of notes) terminal.note(label + note)
   return annotations
 }

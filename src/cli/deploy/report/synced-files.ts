@@ -5,7 +5,6 @@ import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { filesSetting } from '../../../model/images/mounted-files.ts'
 import type { FileList, SyncEvent } from '../../../model/named-volumes/sync-report.ts'
-import { functionSettings } from '../../../model/settings/function-settings.ts'
 import { isWithin } from '../../../model/volumes/volume-settings.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import { findApp, listFns } from '../../objects.ts'
@@ -26,8 +25,7 @@ export async function watchSyncedFiles(
   session: Session,
   appName: string,
   mayAdviseRollback = false,
-): Promise<AsyncDisposable | undefined> {
-  if (session.client.clusterVersion < functionSettings.volume.mountOptions.since) return undefined
+): Promise<AsyncDisposable> {
   const before = await listVolumes(session, appName)
   return {
     async [Symbol.asyncDispose]() {

@@ -11,7 +11,6 @@ import { largeTmpDir } from '../../../base/files/scratch.ts'
 import type { ImageProgram } from '../../../model/images/entry-point.ts'
 import { isReference } from '../../../model/images/reference.ts'
 import { architectureOf, layersSetting } from '../../../model/images/stored-image.ts'
-import { storedImages } from '../../../store/bundles/features.ts'
 import type { PullEvent } from '../../../wire/images.ts'
 import type { FndClient } from '../../client.ts'
 import { listFns } from '../../objects.ts'
@@ -24,9 +23,9 @@ import {
   pushedNameOf,
   saveLocalImage,
 } from '../build/local-docker.ts'
-import { hasCommandVersion, platformsOf } from '../old-servers/features.ts'
 import { digestKey } from '../plan/conflicts.ts'
 import type { CurrentPin } from '../plan/current-pin.ts'
+import { platformsOf } from '../server.ts'
 import { ImageIds } from './image-ids.ts'
 import type { ImageVolumes } from './image-volumes.ts'
 import { findKeptBuild, type RepeatedBuild } from './kept-build.ts'
@@ -109,8 +108,7 @@ async function pullOrStore(session: Session, request: ImageRequest): Promise<Ima
   // To fnd, `none` means that there is no daemon. Docker would take it for a host name.
   const hasDaemon = session.host.env.DOCKER_HOST !== 'none'
   const mayStore = hasDaemon && pull !== 'always' && isReference(image)
-  const canStore = mayStore && (await hasCommandVersion(session.client, storedImages.since))
-  const local = canStore ? await findLocalImage(buildName) : undefined
+  const local = mayStore ? await findLocalImage(buildName) : undefined
   const isOwn = local?.origin === 'built' || (local?.origin === 'unknown' && pull === 'never')
   if (local && (isBuilt || isOwn)) {
     return uploadImage(session, request, local)

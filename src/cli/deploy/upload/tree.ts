@@ -6,7 +6,6 @@ import { HashCache } from '../../../bundler/directory/hash-cache.ts'
 import { hashAll } from '../../../bundler/directory/hashes.ts'
 import { manifestFile } from '../../../bundler/pack.ts'
 import type { BundleManifest } from '../../../model/manifests/manifest.ts'
-import { outerLinks } from '../../../store/bundles/features.ts'
 import {
   buildIndex,
   completeEntries,
@@ -21,9 +20,7 @@ import {
   type SourceTree,
 } from '../../../store/bundles/trees/frames.ts'
 import type { FndClient } from '../../client.ts'
-import { tooOldError } from '../../provenance.ts'
 import type { Session } from '../../session.ts'
-import { reachesCommandVersion } from '../old-servers/features.ts'
 import { checkBytes } from './bundle-size.ts'
 import { ProgressBar } from './progress.ts'
 
@@ -71,14 +68,8 @@ async function checkLimits(
   client: FndClient,
   content: BundleContent<BundleManifest>,
 ): Promise<void> {
-  const response = await client.open('GET /fnd/v1/trees')
-  if (response.status === 404) throw tooOldError(client.url, 'for web services')
-  if (!response.ok) throw await client.failure(response)
-  const limits = await response.json()
+  const limits = await client.request('GET /fnd/v1/trees')
   const { files, links = [], dirs = [], manifest } = content
-  const hasOuterLinks = manifest.kind === 'files' && manifest.hasOuterLinks
-  if (hasOuterLinks && !(await reachesCommandVersion(client, outerLinks.since)))
-    throw tooOldError(client.url, `for ${outerLinks.name}`)
   const ofMounts =
     'make a large folder a volume (x-fnd.mounts in a Compose file) and fill it with fnd volumes cp'
   checkBytes(files, limits.bytes_max, manifest.kind === 'files' ? ofMounts : undefined)

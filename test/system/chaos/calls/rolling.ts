@@ -30,15 +30,8 @@ function isScaleOut({ fn, sentMs, endedMs }: Call, calls: readonly Call[]): bool
   return fn === 'single' && calls.some(overlaps)
 }
 
-/**
- * `rate` is in calls per second. With `withdrawsNodes`, each node leaves the load balancer before
- * it stops. It still runs the calls that other nodes forward to it.
- */
-export async function rollingRestart(
-  cluster: Cluster,
-  rate: number,
-  { withdrawsNodes = false } = {},
-) {
+/** `rate` is in calls per second. */
+export async function rollingRestart(cluster: Cluster, rate: number) {
   using recorder = new CallRecorder(cluster.machines.clientAddress)
   const targets = await deployAll(cluster, recorder.address)
   await prewarm(cluster, targets)
@@ -51,8 +44,7 @@ export async function rollingRestart(
   await traffic.start(rate)
   for (const member of cluster.members) {
     await Bun.sleep(quietMs)
-    if (withdrawsNodes) await traffic.without(member, () => restart(member))
-    else await restart(member)
+    await restart(member)
   }
   await Bun.sleep(quietMs)
   await traffic.stop()

@@ -31,7 +31,6 @@ export class Traffic {
   readonly #prefix: string
   readonly #token: string
   readonly #ready = new Set<Member>()
-  readonly #withdrawn = new Set<Member>()
   readonly #inFlight = new Set<Promise<void>>()
   #watches: Promise<void>[] = []
   #pacer: ReturnType<typeof setInterval> | undefined
@@ -74,14 +73,6 @@ export class Traffic {
     await Bun.sleep(100)
   }
 
-  /** Takes a member out of the load balancer while `action` runs, as an operator would. */
-  async without(member: Member, action: () => Promise<void>): Promise<void> {
-    this.#withdrawn.add(member)
-    await Promise.all([...this.#inFlight])
-    await action()
-    this.#withdrawn.delete(member)
-  }
-
   async #watch(member: Member): Promise<void> {
     for (let missedPolls = 0; !this.#isStopped;) {
       const response = await member.request('GET', '/readyz', { timeoutMs: pollTimeoutMs })
@@ -100,10 +91,9 @@ export class Traffic {
 
   async #call(number: number): Promise<void> {
     const target = this.#targets[number % this.#targets.length]
-    const isListed = (member: Member) => !this.#withdrawn.has(member)
-    const polled = [...this.#ready].filter(isListed)
+    const polled = [...this.#ready]
     // If no node is ready, the polls are probably unreliable, so try all nodes.
-    const ready = polled.length > 0 ? polled : this.#members.filter(isListed)
+    const ready = polled.length > 0 ? polled : this.#members
     // Rotate so that each function is called through each node.
     const first = Math.floor(number / this.#targets.length)
     if (target === undefined) throw new Error('there is nothing to call')

@@ -19,20 +19,14 @@ import {
 
 const keptCount = 10
 
-/** The release of the command line, which is that of the node that a command goes to. */
-type Client = 'former' | 'current'
-
 export function deploy(model: Model, action: Deploy): Outcome[] {
   if (!isSpecified(model, action)) return []
-  const clients: Client[] = []
-  if (model.oldNodes > 0) clients.push('former')
-  if (model.oldNodes < model.nodes) clients.push('current')
-  return clients.flatMap(client => deployWith(client, structuredClone(model), action))
+  return deployWith(structuredClone(model), action)
 }
 
-function deployWith(client: Client, model: Model, action: Deploy): Outcome[] {
+function deployWith(model: Model, action: Deploy): Outcome[] {
   const before = structuredClone(model.app)
-  const { isDone, hasJob } = runStages(client, model, action)
+  const { isDone, hasJob } = runStages(model, action)
   const isUndone = !isDone && action.flag === '--rollback-on-failure'
   if (isUndone) {
     revert(model.app, { before, after: structuredClone(model.app) })
@@ -86,7 +80,7 @@ function isSpecified({ app, workload }: Model, action: Deploy): boolean {
 }
 
 /** A changed database goes first, then the job, and then the rest with what `--prune` removes. */
-function runStages(client: Client, model: Model, { source, flaw, flag, interrupt }: Deploy) {
+function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   const { app } = model
   const isCompose = model.workload === 'compose'
   if (flaw === 'build' || flaw === 'secret') return { isDone: false, hasJob: false }
@@ -96,8 +90,7 @@ function runStages(client: Client, model: Model, { source, flaw, flag, interrupt
   const { web } = app.services
   const isNewCode = web === undefined || web.versions.every(one => one.release !== source.web)
   const hasJob = isCompose || (isNewCode && source.failsAt !== 'trial')
-  // The current client adds an annotation about file modes, so its first deploy is a change.
-  if (isCompose) app.job = `release ${source.web} with files ${source.files}, by ${client} client`
+  if (isCompose) app.job = `release ${source.web} with files ${source.files}`
   const endsEarly = flaw === 'job' || interrupt?.at === 'job' || source.failsAt === 'trial'
   if (endsEarly) return { isDone: false, hasJob }
 

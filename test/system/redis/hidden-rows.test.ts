@@ -1,11 +1,10 @@
-/** Large Redis removals in a backup, and beside nodes that cannot read hidden ranges. */
+/** Large Redis removals in a backup. */
 import { expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
 import { RedisClient } from 'bun'
-import { cli, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { cli } from '../../cluster-e2e/local-cluster.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { binaryOf, releaseOf } from './releases.ts'
 
 setDefaultTimeout(600_000)
 
@@ -68,31 +67,4 @@ test('members that were hidden during a backup stay removed', async () => {
   using again = await connect(restored)
   expect(await again.isSwept(), 'the backup has hidden rows').toBe(false)
   await expectTrimmed(restored, count)
-})
-
-test('no rows are hidden until the last node of 0.6.0 is upgraded', async () => {
-  const count = 20_000
-  const older = await binaryOf(releaseOf('b939a12'))
-  await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '2s' }, older)
-  const first = cluster.node(0)
-  const lead = (at: number) =>
-    until(async () => {
-      await cli(first, 'nodes', 'transfer', `${at + 1}`)
-      return (await cluster.node(at).metric('fnd_raft_is_leader')) === 1
-    })
-  async function trimAndHandOver(isHidden: boolean): Promise<void> {
-    await lead(0)
-    using redis = await connect(first)
-    await fillAndTrim(redis, count)
-    expect(await redis.isSwept()).toBe(!isHidden)
-    await lead(2)
-    for (const node of cluster.nodes) await expectTrimmed(node, count)
-  }
-  await enable(first)
-  for (const at of [0, 1]) await cluster.restart(at)
-  await trimAndHandOver(false)
-  await cluster.restart(2)
-  await until(async () => (await first.api('GET', '/fnd/v1/status')).cluster.command_version > 9)
-  await trimAndHandOver(true)
-  await cluster.waitUntilConverged()
 })
