@@ -103,8 +103,8 @@ function checkFloor(ours: Hello, theirs: Hello): Refusal | undefined {
   const advice =
     theirs.purpose === 'join'
       ? `Install fnd ${ours.version} on it.`
-      : `Either upgrade every node to fnd ${floor.release} first, or stop all nodes and then start ` +
-        `fnd ${ours.version} on each.`
+      : `Either upgrade every node to fnd ${floor.release} first, or stop all nodes and then ` +
+        `start fnd ${ours.version} on each.`
   return refusal(
     'wrong-protocol',
     `fnd ${theirs.version} on ${nameOf(theirs)} is too old to connect to fnd ${ours.version} on ` +

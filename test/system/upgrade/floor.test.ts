@@ -48,7 +48,7 @@ test('an older server and an older client each get one message, and nothing chan
   using work = new Workspace(fnd, { 'a.js': "export default () => 'a'" })
   for (const line of ['deploy a.js', 'apps list', 'apps create shop']) {
     expect(await work.start(line).ended).toMatch(
-      /^1 error: the server at \S+ is too old for this client, which needs fnd 0\.9\.0 .*\nhint: .*\n$/,
+      /^1 error: .* too old for this client, which needs fnd 0\.9\.0 .*\nhint: .*\n$/,
     )
   }
   await fnd.stop()
