@@ -66,6 +66,21 @@ describe('on loopback', () => {
     expect(observer.of(call.id)).toHaveLength(1)
   })
 
+  test("the visitors' calls of a function keep out no token under a new leader", async () => {
+    const { id } = await observer.deploy(cluster.node(0), 'small', { 'max-waiting': 1 })
+    await cluster.waitUntilConverged()
+    const send = (at: number, headers = {}) =>
+      detach(`${cluster.node(at).url}/invoke/${id}`, '', { 'fnd-delay': '1h', ...headers })
+    expect((await send(0)).status).toBe(202)
+    await transfer()
+    expect((await send(1)).status).toBe(429)
+    expect((await send(2, { 'fnd-invoke-key': cluster.node(0).token })).status).toBe(202)
+    expect((await cli(cluster.node(0), 'status')).out).toContain('refused calls of e2e/small')
+    expect(
+      (await cli(cluster.node(0), 'calls', 'cancel', 'e2e/small', '--state', 'delayed')).exitCode,
+    ).toBe(0)
+  })
+
   test('a new leader holds a key until the attempt of a cancelled call has ended', async () => {
     const node = cluster.node(0)
     const capped = await observer.deploy(node, 'capped', { 'max-instances': 1 })

@@ -21,7 +21,7 @@ import type { Host } from './host.ts'
 type Tagged = Command & { readonly tag?: number }
 
 /** The boolean setting that needs the latest command version. */
-export const newestSetting = { name: 'fnd.io/volume-subfolders', value: '{}', since: 12 }
+export const newestSetting = { name: 'fnd.io/open-invoke', value: 'true', since: 13 }
 
 /** What the clients write that older releases misread. It does not use the product's table. */
 export const versionOfText = {
