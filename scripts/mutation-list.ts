@@ -1421,8 +1421,8 @@ export const mutations: readonly Mutation[] = [
     'a container accepts UDP from any sender',
     ['udp'],
     'src/network/container-rules.ts',
-    '[isUdp, hasBits(',
-    '[isUdp, isTcp, hasBits(',
+    'isNotTcp, isNew,',
+    'isNotTcp, isTcp, isNew,',
   ),
   singleEdit(
     '74d',

@@ -1,6 +1,7 @@
 import type { Address } from '../base/parse/address.ts'
 import type { ExchangeLimits, Exchanger } from '../http/client/exchange.ts'
 import type { FileMount } from '../model/images/mounted-files.ts'
+import type { Separation } from '../model/network/separation.ts'
 import type { RouteSettings, ServiceSettings } from '../model/settings/settings.ts'
 import type { Tickets } from '../runtime/tickets.ts'
 import type { Secret } from '../store/state/kinds/secrets.ts'
@@ -13,7 +14,7 @@ import type { StartProgress } from './readiness/progress.ts'
 import type { SiteSpec } from './static/spec.ts'
 
 /** Describes the instances of a function. Two specs with the same `key` may share instances. */
-export interface FnSpec {
+export interface FnSpec extends Separation {
   /** SHA-256 over all that an instance depends on: image, config, memory and the like. */
   readonly key: string
   /**

@@ -7,6 +7,7 @@
 
 import { type FSWatcher, watch } from 'node:fs'
 import { join } from 'node:path'
+import { FndError } from '../base/errors.ts'
 import { contain } from '../base/faults.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { whyNetworksAreClosed } from '../exec/docker/network/enter-network.ts'
@@ -20,6 +21,7 @@ import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { appNetworkOf } from '../model/network/app-network.ts'
 import { allowsMetadata } from '../model/network/host-access.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../model/network/private-ports.ts'
+import { describeUnenforced, isSeparated } from '../model/network/separation.ts'
 import { tunnelPortsOf } from '../model/network/tunnel-ports.ts'
 import { groupIdOf } from '../model/services/group-names.ts'
 import type { Warning } from '../model/warnings/health.ts'
@@ -47,6 +49,14 @@ export interface AppNetworksDeps extends FirewallDeps, HostAccessDeps {
 export const hostsOfHost = '/etc/hosts'
 const retryMs = 5000
 const unit = { operation: 'updating the network of an app' }
+
+/** Throws `FndError` if the start needs a firewall, and `reason` says why it would have none. */
+function refuseUnenforced(spec: FnSpec, reason: string | undefined): void {
+  if (reason === undefined || !isSeparated(spec)) return
+  throw new FndError('init-failed', {
+    detail: describeUnenforced(spec.fnName, 'this node', reason),
+  })
+}
 
 export class AppNetworks implements Disposable {
   readonly firewall: Firewall
@@ -104,12 +114,19 @@ export class AppNetworks implements Disposable {
     const { config, exec, ports } = this.#deps
     if (spec.network === 'none') return spec
     const isContainer = !exec.driver.takes(spec.image)
-    if (isContainer && whyNetworksAreClosed(config.docker) !== undefined) return spec
+    const whyClosed = isContainer ? whyNetworksAreClosed(config.docker) : undefined
+    if (isSeparated(spec))
+      refuseUnenforced(
+        spec,
+        isContainer ? (whyClosed ?? this.firewall.gaps().node) : 'it is a process',
+      )
+    if (whyClosed !== undefined) return spec
     const mayHaveFirewall = this.firewall.mayExist()
     if (mayHaveFirewall) await this.names.settle(spec)
     // The container of a function listens on no port, so it may need no rules for its start.
     const usesFirewall = () =>
       spec.isService === true ||
+      isSeparated(spec) ||
       this.names.servicesOf(spec.appId).size > 0 ||
       !allowsMetadata(this.hostAccess.allowedTo(spec.appId))
     let noteOfContainer: Note | undefined
@@ -170,12 +187,17 @@ export class AppNetworks implements Disposable {
     network: ContainerNetwork | string,
     onRefusal: OnRefusal,
   ): Disposable {
-    if (typeof network === 'string') return this.firewall.addContainerGap('containers', network)
+    const addGap = (reason: string): Disposable => {
+      refuseUnenforced(spec, reason)
+      return this.firewall.addContainerGap('containers', reason)
+    }
+    if (typeof network === 'string') return addGap(network)
     using resources = new DisposableStack()
     resources.use(this.#deps.ports.addContainer(spec, network))
     try {
       const isServer = spec.purpose === 'instance' || spec.purpose === 'trial'
-      const role = { fnId: spec.fnId, isServer, opensAnyPort: isAnyPortInstance(spec) }
+      const { fnId, networks, hasOutbound } = spec
+      const role = { fnId, networks, hasOutbound, isServer, opensAnyPort: isAnyPortInstance(spec) }
       const app = this.#appOf(spec)
       const log = app && network.enter(() => this.firewall.refusals?.watchContainer(onRefusal))
       const added = resources.use(app?.addContainer(network, role, resources.use(log)?.group))
@@ -183,7 +205,7 @@ export class AppNetworks implements Disposable {
       else if (added !== undefined)
         resources.use(this.direct.addContainer(spec, network, added.names))
     } catch (cause) {
-      resources.use(this.firewall.addContainerGap('containers', refusalOf(cause)))
+      resources.use(addGap(refusalOf(cause)))
     }
     return resources.move()
   }

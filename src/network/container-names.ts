@@ -5,6 +5,7 @@ import { contains, type Subnet } from '../base/parse/subnet.ts'
 import type { ContainerNetwork } from '../exec/network.ts'
 import { isSystemError } from '../linux/errors.ts'
 import { readLocalRanges, readRoutes, setLocalRoute } from '../linux/routes.ts'
+import { type Separation, shareNetwork } from '../model/network/separation.ts'
 import { addedNamesOf, readContainerFile } from './hosts-file.ts'
 import {
   chooseSiblingSubnet,
@@ -18,7 +19,7 @@ import { isLasting } from './open-table.ts'
 import { addressesIn } from './surroundings.ts'
 
 /** What a container is to its app. */
-export interface ContainerRole {
+export interface ContainerRole extends Separation {
   readonly fnId?: string | undefined
   /** Whether it runs the service's start command, unlike a worker or `fnd exec`. */
   readonly isServer?: boolean | undefined
@@ -57,13 +58,19 @@ export class ContainerNames {
     }
   }
 
+  /** Whether the container shares a network with a service, or is a version of that service. */
+  reaches({ fnId, networks }: Pick<ServiceName, 'fnId' | 'networks'>): boolean {
+    const isSame = fnId !== undefined && fnId === this.#role.fnId
+    return isSame || shareNetwork(this.#role.networks, networks)
+  }
+
   /**
-   * Returns the names with the addresses at which fnd listens for them. A server's own names stay
-   * on loopback, so that it recognises itself before it is ready for a connection. Throws
-   * `FndError` if the subnet is full.
+   * Returns the names that the container reaches, with the addresses at which fnd listens for them.
+   * A server's own names stay on loopback, so that it recognises itself before it is ready for a
+   * connection. Throws `FndError` if the subnet is full.
    */
   translate(names: readonly ServiceName[]): readonly ServiceName[] {
-    return names.map(one => ({ ...one, host: this.hostOf(one) }))
+    return names.filter(one => this.reaches(one)).map(one => ({ ...one, host: this.hostOf(one) }))
   }
 
   /** Like `translate`, for one name. */

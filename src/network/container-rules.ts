@@ -1,8 +1,9 @@
 import { maskOf, type Subnet } from '../base/parse/subnet.ts'
-import { LOOPBACK_IFINDEX } from '../linux/constants.ts'
+import { IPPROTO_TCP, LOOPBACK_IFINDEX } from '../linux/constants.ts'
 import * as nft from '../linux/nftables/constants.ts'
 import {
   addressBytes,
+  type ChainDefinition,
   portBytes,
   type TableDefinition,
   wordBytes,
@@ -26,6 +27,7 @@ import {
   targets,
 } from '../linux/nftables/rules.ts'
 import { publishedSource } from '../model/network/published-ports.ts'
+import type { Separation } from '../model/network/separation.ts'
 import { metadataChain, refusalSets, reportRules } from './host/metadata-rules.ts'
 import { loopbackFirstByte } from './name-address.ts'
 import {
@@ -33,6 +35,7 @@ import {
   isFromOutside,
   isIpv4,
   isSyn,
+  isTcp,
   isUdp,
   lateOutput,
   nameSets,
@@ -45,7 +48,7 @@ import {
 
 const containerSets = {
   ...nameSets,
-  /** The app's containers on this node. */
+  /** The app's containers on this node with which this one shares a network. */
   peers: { key: ['address'] },
   ...refusalSets,
   /** Has TCP and UDP if the app may reach the metadata service. */
@@ -56,7 +59,14 @@ export type ContainerSet = keyof typeof containerSets
 
 const { destination, destinationPort, source, sourcePort } = fields
 const checkMetadata = [isNotIn('metadata_access', fields.protocol), jump('check_metadata')]
-const newConnectionBit = 0x08
+const [establishedBit, relatedBit, newConnectionBit] = [0x02, 0x04, 0x08]
+const isNew = hasBits(fields.connectionState, wordBytes(newConnectionBit))
+const isTracked = lacksBits(
+  fields.connectionState,
+  wordBytes(0),
+  wordBytes(establishedBit | relatedBit),
+)
+const isNotTcp = differs(fields.protocol, Uint8Array.of(IPPROTO_TCP))
 const loopbackByte = Uint8Array.of(loopbackFirstByte)
 
 /**
@@ -97,7 +107,38 @@ function bitsOf(subnet: Subnet): [value: Uint8Array, mask: Uint8Array] {
   return [addressBytes(subnet.address), addressBytes(maskOf(subnet))]
 }
 
-export interface ContainerRules {
+/**
+ * Lets a container begin connections only to itself and to its peers. It still responds to those
+ * that the input chain has admitted. The hook comes after those that redirect.
+ */
+function confiningChains(): Record<string, ChainDefinition> {
+  const goesToResolver = [isIpv4, equals(destination, addressBytes(resolverAddress.host))]
+  const isOwnResolver = equals(destinationPort, portBytes(resolverAddress.listenerPort))
+  return {
+    confine: {
+      hook: { ...lateOutput, priority: lateOutput.priority + 1 },
+      rules: [
+        [isSyn, jump('check_destination')],
+        [isTcp, accept],
+        [isTracked, accept],
+        [jump('check_destination')],
+      ],
+    },
+    check_destination: {
+      rules: [
+        [...goesToResolver, isUdp, isOwnResolver, accept],
+        // Docker's own resolver can forward queries from the host's network.
+        [...goesToResolver, jump('refuse')],
+        [equals(fields.outputInterface, wordBytes(LOOPBACK_IFINDEX)), accept],
+        [isIpv4, isIn('peers', destination), accept],
+        ...refuse.rules,
+      ],
+    },
+    refuse,
+  }
+}
+
+export interface ContainerRules extends Separation {
   /** The address from which the host reaches the container, if it has a route. */
   readonly host: string | undefined
   readonly foreignTtl: number
@@ -109,7 +150,7 @@ export interface ContainerRules {
 }
 
 export function containerTable(
-  { host, foreignTtl, hasResolver, siblings, logGroup }: ContainerRules,
+  { host, foreignTtl, hasResolver, siblings, logGroup, networks, hasOutbound = true }: ContainerRules,
   redirect: Redirect,
 ): TableDefinition<ContainerSet> {
   const names = redirectRules(redirect)
@@ -135,6 +176,7 @@ export function containerTable(
   const chains: TableDefinition['chains'] = {
     ...names.chains,
     ...resolver.chains,
+    ...(hasOutbound ? {} : confiningChains()),
     early_output: {
       hook: earlyOutput,
       rules: [[isSyn, ...checkMetadata], [isUdp, ...checkMetadata], ...early],
@@ -147,7 +189,8 @@ export function containerTable(
       rules: [
         ...forSiblings(jump('to_sibling')),
         [isSyn, jump('check_sender')],
-        [isUdp, hasBits(fields.connectionState, wordBytes(newConnectionBit)), jump('check_sender')],
+        // Between networks, other protocols such as that of `ping` are closed too.
+        [networks === undefined ? isUdp : isNotTcp, isNew, jump('check_sender')],
       ],
     },
     // UDP is not relayed, and the container must not receive what it has sent to another service.

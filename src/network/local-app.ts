@@ -7,6 +7,7 @@ import { isSystemError } from '../linux/errors.ts'
 import type { Element } from '../linux/nftables/messages.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import { allowsMetadata, type HostTarget } from '../model/network/host-access.ts'
+import { shareNetwork } from '../model/network/separation.ts'
 import { ContainerNames, type ContainerRole } from './container-names.ts'
 import { type ContainerSet, containerTable } from './container-rules.ts'
 import { accessElements } from './host/access-rules.ts'
@@ -48,6 +49,7 @@ interface LocalContainer {
   readonly table: Table<ContainerSet>
   readonly ports: NamedPorts
   readonly names: ContainerNames
+  readonly role: ContainerRole
   resolver?: Disposable
   /** The names in the container's hosts file. A retry for one container thus skips the others. */
   written?: readonly ServiceName[] | undefined
@@ -132,14 +134,15 @@ export class LocalApp implements Disposable {
     const { address } = network
     const host = address && sourceAddressFor(address)
     if (host) network.enter(() => routePublishedClients(host))
+    const { networks, hasOutbound } = role
     const hasResolver = role.opensAnyPort === true
     const names = new ContainerNames(network, role, this.#view.names, this.#deps.surroundings)
-    const rules = { host, foreignTtl, hasResolver, siblings: names.subnet, logGroup }
+    const rules = { host, foreignTtl, hasResolver, siblings: names.subnet, logGroup, networks, hasOutbound }
     const { table, whyNoNames } = network.enter(() =>
       openTable(redirect => containerTable(rules, redirect)),
     )
     const ports = this.#namedPortsIn(table, run => network.enter(run), role.fnId)
-    const container: LocalContainer = { network, table, ports, names }
+    const container: LocalContainer = { network, table, ports, names, role }
     using resources = new DisposableStack()
     this.#containers.add(container)
     resources.defer(() => {
@@ -158,7 +161,7 @@ export class LocalApp implements Disposable {
     this.#updateContainerNames(container)
     if (hasResolver && whyNoNames === undefined)
       container.resolver = network.enter(() =>
-        openResolver(name => names.addressesOf(this.#view.names).get(name)),
+        openResolver(name => names.addressesOf(this.#view.names).get(name), hasOutbound),
       )
     return Object.assign(resources.move(), { whyNoNames, names })
   }
@@ -209,10 +212,14 @@ export class LocalApp implements Disposable {
   }
 
   #updatePeers(): void {
-    const peers = [...this.#containers].flatMap(({ network }): Element<ContainerSet>[] =>
-      network.address === undefined ? [] : [{ set: 'peers', key: [network.address] }],
-    )
-    for (const { table } of this.#containers) table.assign(this, peers)
+    for (const { table, role: own } of this.#containers) {
+      const peers = [...this.#containers].flatMap(({ network, role }): Element<ContainerSet>[] =>
+        network.address !== undefined && shareNetwork(own.networks, role.networks)
+          ? [{ set: 'peers', key: [network.address] }]
+          : [],
+      )
+      table.assign(this, peers)
+    }
   }
 
   #updateHostNames(): void {
@@ -242,6 +249,8 @@ export class LocalApp implements Disposable {
     if (Bun.deepEquals(written, this.#view.names)) return
     this.#attempt(() => {
       container.written = undefined
+      const hidden = this.#view.names.filter(one => !names.reaches(one))
+      ports.revoke(new Set(hidden.map(({ name }) => name)))
       ports.update(names.translate(this.#view.names))
       const addresses = names.addressesOf(this.#view.names)
       // The daemon's line for the container's own host name stays, because servers bind to it.

@@ -3,6 +3,7 @@ import { FndError } from '../base/errors.ts'
 import { type Address, formatAddress } from '../base/parse/address.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Element } from '../linux/nftables/messages.ts'
+import type { Networks } from '../model/network/separation.ts'
 import { gateRefusalOf, PortGate } from './port-gate.ts'
 import type { NameSet } from './rulesets.ts'
 
@@ -18,6 +19,8 @@ export interface NamedPort {
 export interface ServiceName extends Pick<NamedPort, 'name' | 'host'> {
   /** Undefined for a replica group, and for a service that is not stored yet. */
   readonly fnId?: string | undefined
+  /** The networks of the app in which the name exists. */
+  readonly networks?: Networks
   /** The ports that are opened in advance. */
   readonly ports: readonly Pick<NamedPort, 'port' | 'protocol'>[]
   /**
@@ -103,6 +106,11 @@ export class NamedPorts implements Disposable {
       this.#onDemand.delete(key)
       if (!this.#open.has(key)) this.#open.set(key, this.#add(port))
     }
+  }
+
+  /** Closes the ports of these names at once, whereas `update` would let them linger. */
+  revoke(names: ReadonlySet<string>): void {
+    for (const [key, { named }] of this.#open) if (names.has(named.name)) this.#close(key)
   }
 
   /**

@@ -32,15 +32,19 @@ const recordsMax = 15
 const pendingMax = 64
 const unit = { operation: 'resolving a name for a container' }
 
-/** Binds in the calling thread's network namespace, whose table must redirect the queries. */
-export function openResolver(own: NameSources['own']): Disposable {
+/**
+ * Binds in the calling thread's network namespace, whose table must redirect the queries. Without
+ * `hasOutbound`, other names do not exist, because a query for one would carry data outside.
+ */
+export function openResolver(own: NameSources['own'], hasOutbound = true): Disposable {
+  const outside = hasOutbound ? resolve4 : () => Promise.reject({ code: 'ENOTFOUND' })
   let pending = 0
   const data = (socket: Bun.udp.Socket<'buffer'>, query: Buffer, port: number, host: string) =>
     contain(unit, async () => {
       if (pending >= pendingMax) return
       pending += 1
       try {
-        const response = await respondTo(query, { own, outside: resolve4 })
+        const response = await respondTo(query, { own, outside })
         if (response !== undefined && !socket.closed) socket.send(response, port, host)
       } catch (cause) {
         ignoreSystemError(cause)

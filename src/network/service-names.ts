@@ -7,6 +7,7 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import { appNetworkOf } from '../model/network/app-network.ts'
 import { aliasesOf, opensAnyPortOnRoute, tcpPortsOfRoute } from '../model/network/private-ports.ts'
+import { networksOfRoute } from '../model/network/separation.ts'
 import { type NamedGroup, namedGroupsOf } from '../model/services/group-names.ts'
 import { httpPort, serviceNameOf } from '../model/services/names.ts'
 import { instanceHostNameOf } from '../model/services/stateful.ts'
@@ -24,7 +25,7 @@ const waitMsMax = 2000
 /** Announced names expire, in case their deploy fails. Each request of a deploy renews them. */
 const announcedMsMax = 3_600_000
 
-type Ports = Pick<ServiceName, 'fnId' | 'ports' | 'anyPortOf'>
+type Ports = Pick<ServiceName, 'fnId' | 'ports' | 'anyPortOf' | 'networks'>
 
 const balancedPort = { port: httpPort, protocol: 'http' } as const
 
@@ -177,8 +178,9 @@ export class ServiceNames {
   #portsByName(appId: string): Map<string, Ports> {
     const ports = new Map<string, Ports>()
     for (const [name, route] of this.servicesOf(appId))
-      ports.set(name, { fnId: route.fn.id, ...portsOf(route) })
-    for (const group of this.groupsOf(appId)) ports.set(group.name, portsOfGroup(group))
+      ports.set(name, { fnId: route.fn.id, networks: networksOfRoute(route), ...portsOf(route) })
+    for (const group of this.groupsOf(appId))
+      ports.set(group.name, { networks: group.networks, ...portsOfGroup(group) })
     const planned = [...this.#planned].flatMap(one => (one.appId === appId ? one.names : []))
     for (const name of planned) if (!ports.has(name)) ports.set(name, { ports: [balancedPort] })
     const announced = this.#announced.get(appId)?.names ?? []

@@ -79,10 +79,10 @@ export class LazyPorts implements AsyncDisposable {
 
   /** Opens in a container the ports that its app may use, also those that are added later. */
   addContainer(spec: StartSpec, network: ContainerNetwork): Disposable {
-    const { appId, appName } = spec
+    const { appId, appName, networks, hasOutbound } = spec
     const opened = new DisposableStack()
     const add = (ports: PrivatePorts) => {
-      opened.use(ports.addContainer({ appId, appName }, network))
+      opened.use(ports.addContainer({ appId, appName, networks, hasOutbound }, network))
       if (isAnyPortInstance(spec)) opened.use(ports.servers.addContainer(spec, network))
     }
     if (this.#loaded === undefined) this.#waiting.add(add)

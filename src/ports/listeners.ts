@@ -3,6 +3,7 @@
 import { FndError } from '../base/errors.ts'
 import { type Address, formatAddress } from '../base/parse/address.ts'
 import { isSystemError } from '../linux/errors.ts'
+import type { Networks } from '../model/network/separation.ts'
 import type { Target } from './peer-streams.ts'
 
 export interface PrivatePort extends Target {
@@ -10,6 +11,8 @@ export interface PrivatePort extends Target {
   readonly appName: string
   readonly fnName: string
   readonly address: Address
+  /** The networks of its app in which the port is open. */
+  readonly networks?: Networks
 }
 
 /** Throws `FndError` or a system error. */

@@ -35,6 +35,12 @@ import {
   tcpPortsOfRoute,
 } from '../model/network/private-ports.ts'
 import { publishSetting } from '../model/network/published-ports.ts'
+import {
+  type Networks,
+  networksOfRoute,
+  type Separation,
+  shareNetwork,
+} from '../model/network/separation.ts'
 import { tunnelPortsOf } from '../model/network/tunnel-ports.ts'
 import type { Annotations } from '../model/objects.ts'
 import { isFinished } from '../model/services/finished.ts'
@@ -113,7 +119,7 @@ export class PrivatePorts implements Disposable {
   readonly #watches = new Map<string, PrimaryWatch>()
   readonly #host = this.#resources.use(new Listeners(port => this.#listenOnHost(port)))
   /** The listeners in each container, with the container's app. */
-  readonly #containers = new Map<Listeners, ClientApp>()
+  readonly #containers = new Map<Listeners, ClientApp & Separation>()
   #ports: readonly PrivatePort[] = []
   /** The ports for SSH tunnels, which are opened on the host but not in containers. */
   #tunnels: readonly PrivatePort[] = []
@@ -189,8 +195,10 @@ export class PrivatePorts implements Disposable {
     const groups = this.#listGroups()
     this.#watchGroups(groups)
     this.#ports = [
-      ...oldestFirst.flatMap(route => portsOf(route.app, route.fn, tcpPortsOfRoute(route))),
-      ...groups.flatMap(group => portsOf(group.app, group, group.tcpPorts)),
+      ...oldestFirst.flatMap(route =>
+        portsOf(route.app, route.fn, tcpPortsOfRoute(route), networksOfRoute(route)),
+      ),
+      ...groups.flatMap(group => portsOf(group.app, group, group.tcpPorts, group.networks)),
     ]
     this.#tunnels = oldestFirst.flatMap(route => {
       const declared = tcpPortsOfRoute(route)
@@ -226,7 +234,7 @@ export class PrivatePorts implements Disposable {
     return (await this.#checks.send(fnId)) === 'passes'
   }
 
-  addContainer(app: ClientApp, network: ContainerNetwork): Disposable {
+  addContainer(app: ClientApp & Separation, network: ContainerNetwork): Disposable {
     const listeners = new Listeners(port => network.enter(() => this.#listen(port)))
     using opened = new DisposableStack()
     this.#containers.set(opened.use(listeners), app)
@@ -312,7 +320,11 @@ export class PrivatePorts implements Disposable {
     const { routes } = this.#deps.cluster.store
     this.#host.update([...this.#ports, ...this.#tunnels])
     for (const [listeners, client] of this.#containers) {
-      listeners.update(this.#ports.filter(port => admits(routes.appById(port.appId), client)))
+      const isOpen = ({ appId, networks }: PrivatePort): boolean =>
+        appId === client.appId
+          ? shareNetwork(client.networks, networks)
+          : client.hasOutbound !== false && admits(routes.appById(appId), client)
+      listeners.update(this.#ports.filter(isOpen))
     }
     this.#cancelReopen?.()
     if (this.#failures().size === 0) return
@@ -411,10 +423,11 @@ function portsOf(
   app: FnRoute['app'],
   { id: fnId, name: fnName }: Pick<NamedGroup, 'id' | 'name'>,
   numbers: readonly number[],
+  networks?: Networks,
 ): PrivatePort[] {
   return numbers.map(port => {
     const address = privateAddressOf(app.id, { fnName, port })
-    return { appId: app.id, appName: app.name, fnId, fnName, port, address }
+    return { appId: app.id, appName: app.name, fnId, fnName, port, address, networks }
   })
 }
 

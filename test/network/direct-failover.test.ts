@@ -35,17 +35,14 @@ function triesDirectPath(workerSettings: object): boolean {
     isEntered = true
     throw new SyscallError('setns', -constants.errno.EPERM)
   }
+  const names = { subnet: undefined, reaches: () => true, hostOf: () => host }
   const server = { fnId: 'db', purpose: 'instance', volume: {}, service: { tcpPorts: [5432] } }
   paths.addContainer(
     { appId: app.id, ...server } as never,
     { address: host, enter } as never,
-    {} as never,
+    names,
   )
-  paths.addContainer(
-    { appId: app.id } as never,
-    { address: '127.0.0.2', enter } as never,
-    {} as never,
-  )
+  paths.addContainer({ appId: app.id } as never, { address: '127.0.0.2', enter } as never, names)
   paths.update(app.id)
   return isEntered
 }

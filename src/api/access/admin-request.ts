@@ -69,7 +69,7 @@ export interface Rules {
   /** Applies the settings that the server derives from the resulting state and from its nodes. */
   complete(command: Command, all: readonly Transition[]): Promise<[Command, Notice[]]>
   checkLimits(all: readonly Transition[]): void
-  /** `review` includes this check of the ports that the change publishes. */
+  /** `review` includes this check of what the nodes must open or close for the change. */
   checkPorts(all: readonly Transition[], author: Pick<AdminRequest, 'sees'>): Promise<void>
   /** Returns the notices for the change's author, and the steps that must be added to it. */
   review(
@@ -173,7 +173,10 @@ export class AdminRequest {
     this.#deps.rules.checkLimits(this.#permitted(command))
   }
 
-  /** Rejects with `FndError` unless the change's new ports are free, and permitted. */
+  /**
+   * Rejects with `FndError` unless the change's new ports are free and permitted, and the nodes can
+   * enforce its networks.
+   */
   async checkPorts(command: Command): Promise<void> {
     const all = transitionsOf(this.#deps, command)
     const what = all.map(whyPortNeedsAdmin).find(Boolean)

@@ -25,13 +25,14 @@ import { fitsQuota } from './quota.ts'
 import { networkNotices, reviewNetwork } from './reachability.ts'
 import { separateReplicas } from './replica-groups.ts'
 import { type Facts, isWritten, type Rule } from './rule.ts'
+import { checkSeparation, separatesContainer } from './separation.ts'
 import { fitsProcess, hasStartCommand, runsCommands } from './starts.ts'
 import { hiddenRedis, overriddenSecrets, portReferences } from './variables.ts'
 import { rolledBackPort } from './visitors.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
 
 /** Rules that apply even before a trial start has shown whether an image is a service. */
-const limits: readonly Rule[] = [fitsProcess, fitsQuota, runsOnNode, honoursPermissionFlag]
+const limits: readonly Rule[] = [fitsProcess, fitsQuota, runsOnNode, honoursPermissionFlag, separatesContainer]
 
 const rules: readonly Rule[] = [
   ...limits,
@@ -73,7 +74,10 @@ export function rulesWith(
     complete: (command, all) =>
       withAvailableRuntimes(withVolumeLayouts(command, all, facts), all, facts),
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
-    checkPorts: (all, author) => checkPortClaims(all, ports, author),
+    async checkPorts(all, author) {
+      await checkPortClaims(all, ports, author)
+      if (survey) await checkSeparation(all, survey)
+    },
     restartsOf,
     preview: all => [...all.flatMap(replacedVolumes), ...restartsOf(all)],
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
@@ -83,6 +87,7 @@ export function rulesWith(
       for (const rule of rules) for (const one of all) notices.push(...rule(one, own))
       for (const one of all) notices.push(...allowedApps(one, facts, author))
       await checkPortClaims(all, ports, author)
+      if (survey) await checkSeparation(all, survey)
       const fns = all.flatMap(one => one.fns)
       if (reviewFiles && fns.length > 0) notices.push(...(await reviewFiles(fns, author.asksFirst)))
       if (survey) for (const one of all) notices.push(...(await reviewNetwork(one, facts, survey)))

@@ -61,13 +61,19 @@ const top = {
   'secrets.*.driver secrets.*.driver_opts secrets.*.template_driver configs.*.template_driver':
     refused('fnd has no such drivers; use `file` or `environment`'),
   'volumes.*.labels secrets.*.labels configs.*.labels networks.*.labels': noLabels,
-  'networks networks.* networks.*.name networks.*.attachable': ignored(
-    'all services of an app reach each other, and other apps do not reach them',
+  'networks networks.* networks.*.name': applied(
+    'only services that [share a network](../topics/compose.md#networks) reach each other',
   ),
-  'networks.*.driver_opts networks.*.ipam networks.*.enable_ipv4 networks.*.enable_ipv6': ignored(
+  'networks.*.attachable': ignored("containers outside this app cannot join the app's networks"),
+  'networks.*.driver_opts': ignored(
+    'fnd sets up the network. Turning off `enable_icc` or `enable_ip_masquerade` is refused',
+  ),
+  'networks.*.ipam networks.*.enable_ipv4 networks.*.enable_ipv6': ignored(
     'fnd chooses the addresses',
   ),
-  'networks.*.internal': warned('its services can still connect to the internet'),
+  'networks.*.internal': applied(
+    'a service that has only such networks reaches nothing outside them',
+  ),
   'networks.*.external': warned('the names of containers outside this app do not resolve'),
   'networks.*.driver': refused(
     "a service cannot join the host's network; remove the key",
@@ -125,16 +131,17 @@ const network = {
   ),
   expose: ignored('the other services reach every TCP port'),
   hostname: applied(
-    'sets [the host name](../topics/compose.md#host-names), which the whole app resolves',
+    'sets [the host name](../topics/compose.md#host-names), which the other services resolve',
   ),
-  'container_name links networks networks.* networks.*.aliases': applied(
-    'they give the service further names in the whole app',
+  'networks networks.*': applied('sets `networks`, and `outbound` if all of them are internal'),
+  'container_name links networks.*.aliases': applied(
+    'they give the service further names in all its networks',
   ),
   'networks.*.ipv4_address networks.*.ipv6_address networks.*.link_local_ips': refused(
     'fnd chooses the addresses; remove the key, and connect by the name of the service',
   ),
   'networks.*.interface_name networks.*.driver_opts networks.*.priority networks.*.gw_priority':
-    ignored('a container has one network'),
+    ignored('a container has one interface'),
   'mac_address networks.*.mac_address domainname': warned('fnd sets up the network'),
   'dns dns_opt dns_search': warned("containers use the name servers of the node's Docker daemon"),
   extra_hosts: applied('`host-gateway` is left out with a warning, and an address is refused'),

@@ -6,7 +6,13 @@ import type { FuncFile } from '../project/format.ts'
 import type { Project } from '../project/load.ts'
 import type { Stack } from './spec/stack.ts'
 
-const protections: readonly string[] = ['read_only', 'cap_drop', 'tmpfs_options']
+const protections: readonly string[] = [
+  'read_only',
+  'cap_drop',
+  'tmpfs_options',
+  'networks',
+  'outbound',
+]
 
 /**
  * Leaves out the settings that are newer than `version`, and adds a warning to the stack's notes. A

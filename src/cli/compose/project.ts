@@ -21,6 +21,7 @@ import { containerFields } from './translate/container.ts'
 import { appExtension, serviceExtension } from './translate/extension.ts'
 import { type ImageSource, imagesOf } from './translate/images.ts'
 import { lifeFields } from './translate/life.ts'
+import { networkFieldsOf } from './translate/networks.ts'
 import { listedPortsOf, privateFields, proxyAdvice, publicFields } from './translate/ports.ts'
 import { privilegeFields, refuseAccessLabels } from './translate/privileges.ts'
 import { aliasesOf, dependenciesOf, isMeantToEnd, isPresumed } from './translate/relations.ts'
@@ -57,6 +58,7 @@ export function projectOf(given: Stack, history: MountHistory): Project {
     root.refuse('has no active service; list one under services, or pass --profile')
   const [images, mounts] = [imagesOf(stack), mountsOf(stack, history)]
   const [dependencies, aliases] = [dependenciesOf(stack, idle), aliasesOf(stack)]
+  const networks = networkFieldsOf(stack)
   const fns = [...services].map(([one, service]) =>
     fnOf(stack, one, service, {
       image: images.get(one) as ImageSource,
@@ -65,6 +67,7 @@ export function projectOf(given: Stack, history: MountHistory): Project {
         depends_on: dependencies.get(one)?.join(),
         ignore_health_of: plainDependenciesOf(service, dependencies.get(one)).join(),
         aliases: aliases.get(one)?.join(),
+        ...networks.get(one),
       },
     }),
   )
@@ -137,7 +140,9 @@ function fnOf(stack: Stack, name: string, service: Value, decided: Decided): Pro
       ...own.file_modes,
     }) as Fields['file_modes'],
     // A job may have inherited `ports` from the service whose image it uses.
-    ...(runsOnce ? privateFields : publicFields(name, service, own)),
+    ...(runsOnce
+      ? privateFields
+      : publicFields(name, service, own, decided.fields.outbound === false)),
     annotations: {
       ...own.annotations,
       [uploadsKey]: mounts.uploads.sort().join(),

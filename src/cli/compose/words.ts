@@ -15,6 +15,7 @@ const fieldsByKey = {
   tmpfs: 'tmpfs_options',
   secrets: 'secret_files',
   depends_on: 'depends_on ignore_health_of',
+  networks: 'networks',
 }
 
 /** The Compose keys that advice prefers, for fields that `x-fnd` can set too. */

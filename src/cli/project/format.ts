@@ -164,6 +164,7 @@ const func = {
   cap_drop: joined(settings.cap_drop),
   aliases: orIgnored(joined(settings.aliases)),
   depends_on: orIgnored(joined(settings.depends_on)),
+  networks: joined(settings.networks),
   ignore_health_of: joined(settings.ignore_health_of),
   instances: orIgnored(settings.instances),
   async_methods: joined(settings.async_methods),

@@ -9,6 +9,7 @@ import {
   opensAnyPort,
   tcpPortsOf,
 } from '../../model/network/private-ports.ts'
+import { isSeparated, separationOf } from '../../model/network/separation.ts'
 import type { App, Fn } from '../../model/objects.ts'
 import { hasNoMemoryLimit } from '../../model/services/memory-limit.ts'
 import { needsEmptyVolume } from '../../model/services/replica-groups.ts'
@@ -87,6 +88,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
     ...(secrets?.length ? { secrets } : {}),
     ...(redis === undefined ? {} : { redis }),
     ...(holdsState(fn) && { holdsState: true }),
+    ...separationOf(fn),
   } as const
   const name = volumeNameOf({ app, fn })
   const named = mounts.map(
@@ -171,6 +173,7 @@ function lastingKeyOf(spec: Omit<FnSpec, 'key'>, paths: readonly string[], resta
     [sorted(service?.commands ?? {}), service?.port],
     [sorted(env), secrets.map(({ name, sealed }) => [name, sealed]), redis],
     ...laterSettings.flatMap(name => (service?.[name] === undefined ? [] : [name, service[name]])),
+    ...(isSeparated(spec) ? [{ networks: spec.networks, hasOutbound: spec.hasOutbound }] : []),
   ])
 }
 

@@ -1,6 +1,7 @@
 /** The replica groups whose name leads to their primary. Pure. */
 
 import { aliasesOf, hasPrivatePorts, opensAnyPort, tcpPortsOf } from '../network/private-ports.ts'
+import { type Networks, networksOfGroup } from '../network/separation.ts'
 import type { Fn } from '../objects.ts'
 import { primaryCheckOf, replicaGroupsOf } from './replica-groups.ts'
 
@@ -12,6 +13,7 @@ export interface NamedGroup {
   readonly memberIds: readonly string[]
   readonly tcpPorts: readonly number[]
   readonly opensAnyPort: boolean
+  readonly networks: Networks
 }
 
 export function groupIdOf(appId: string, name: string): string {
@@ -37,5 +39,6 @@ export function namedGroupsOf(appId: string, fns: readonly Fn[]): NamedGroup[] {
       memberIds: members.map(({ id }) => id),
       tcpPorts: [...new Set(members.flatMap(tcpPortsOf))],
       opensAnyPort: members.some(opensAnyPort),
+      networks: networksOfGroup(members),
     }))
 }

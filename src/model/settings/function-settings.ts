@@ -7,6 +7,7 @@
 
 import { access, responses, route } from './sections/http.ts'
 import { instance, limits } from './sections/instance.ts'
+import { networks } from './sections/networks.ts'
 import { processes } from './sections/processes.ts'
 import { published } from './sections/published.ts'
 import { queue } from './sections/queue.ts'
@@ -29,6 +30,7 @@ export const functionSettings = {
   service,
   volume,
   replicas,
+  networks,
   published,
   processes,
   queue,

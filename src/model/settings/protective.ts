@@ -11,6 +11,7 @@ const places = {
   rate_limit: 'in a function',
   rate_limit_by: 'in a function',
   network: 'in a function',
+  networks: 'in a function',
   exclude: 'in a function',
   read_only: 'in a service, or in an entry of its files',
   cap_drop: 'in a service',

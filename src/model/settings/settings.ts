@@ -91,6 +91,7 @@ export const longSettings = [
   ),
   ...[service.ulimits, service.unsetVariables, volume.subfolders].map(annotationKeyOf),
   ...[service.tmpfsOptions, service.droppedCapabilities].map(annotationKeyOf),
+  annotationKeyOf(functionSettings.networks.networks),
   hostSetting,
   allowFromSetting,
   publishSetting,

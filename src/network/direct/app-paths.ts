@@ -25,11 +25,13 @@ export interface AppContainer {
   readonly fnId: string
   readonly address: string
   readonly network: ContainerNetwork
-  readonly names: Pick<ContainerNames, 'hostOf' | 'subnet'>
+  readonly names: Pick<ContainerNames, 'hostOf' | 'reaches' | 'subnet'>
 }
 
 /** An address that leads to a service. */
-export interface Destination extends Pick<PathFacts, 'service'> {
+export interface Destination
+  extends Pick<PathFacts, 'service'>,
+    Pick<ServiceName, 'fnId' | 'networks'> {
   /** The address on the host's loopback. */
   readonly host: string
   /** Absent for the address of a private port, which is the same in every container. */
@@ -110,10 +112,11 @@ export class AppPaths implements Disposable {
   /** Throws `SyscallError`. The next update then does what is missing. */
   update(destinations: readonly Destination[]): void {
     for (const [container, client] of this.#clients) {
-      const redirections = destinations.flatMap(one => this.#redirectionsOf(container, one))
+      const reached = destinations.filter(one => container.names.reaches(one))
+      const redirections = reached.flatMap(one => this.#redirectionsOf(container, one))
       client.end?.redirect(this, redirections)
       client.isRedirected = redirections.length > 0
-      const held = destinations
+      const held = reached
         .filter(({ ready: [server] }) => server && client.trials.get(server)?.state === 'expired')
         .map(one => hostIn(container, one))
       client.end?.hold(held)

@@ -14,6 +14,7 @@ import type { ContainerNetwork } from '../../exec/network.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import type { StartProgress } from '../../exec/readiness/progress.ts'
 import { privateAddressOf, tcpPortsOfRoute } from '../../model/network/private-ports.ts'
+import { networksOfRoute } from '../../model/network/separation.ts'
 import { replicaGroupOf } from '../../model/services/replica-groups.ts'
 import { movesWhenNodeIsAway } from '../../model/services/stateful.ts'
 import { mountsVolume } from '../../model/volumes/volume-settings.ts'
@@ -214,14 +215,14 @@ export class DirectPaths implements Disposable {
     const { cluster, names } = this.#deps
     const services = names.servicesOf(appId)
     const named = names.namesOf(appId).map((name): Destination => {
-      const { host, ports } = name
+      const { host, ports, networks } = name
       const target = this.#targetOf(app, services.get(name.name))
       const declared = ports.flatMap(({ port, protocol }) => (protocol === 'tcp' ? port : []))
       const used = target.ready.flatMap(one => [
         ...((one && app.servers.get(one))?.usedPorts ?? []),
       ])
       const all = [...new Set([...declared, ...used])]
-      return { ...target, host, name, ports: all.map(port => ({ from: port, to: port })) }
+      return { ...target, host, name, networks, ports: all.map(port => ({ from: port, to: port })) }
     })
     const addressed = cluster.store.routes.fnsOfApp(appId).flatMap(route =>
       tcpPortsOfRoute(route).map((to): Destination => {
@@ -232,14 +233,15 @@ export class DirectPaths implements Disposable {
     return [...named, ...addressed]
   }
 
-  #targetOf(app: App, route: FnRoute | undefined): Pick<Destination, 'service' | 'ready'> {
+  #targetOf(app: App, route: FnRoute | undefined): Omit<Destination, 'host' | 'ports'> {
     if (route === undefined) return { service: undefined, ready: [] }
     const siblings = this.#deps.cluster.store.routes.fnsOfApp(app.id)
     const service = {
       hasVolume: mountsVolume(route.fn.annotations),
       failsOver: movesWhenNodeIsAway(route, false, siblings),
     }
-    return { service, ready: this.#readyOf(app, route) }
+    const ready = this.#readyOf(app, route)
+    return { service, ready, fnId: route.fn.id, networks: networksOfRoute(route) }
   }
 
   #readyOf(app: App, route: FnRoute): Destination['ready'] {

@@ -198,6 +198,8 @@ const samples: Readonly<Record<string, Samples>> = {
     ...words(':8008/primary', ':80/'),
     invalid: texts('8008', ':8008', ':70000/', ':1/a b'),
   },
+  networks: { valid: texts('front,back', 'a_b.c'), invalid: texts('a b', 'a,') },
+  outbound: { valid: [['false', false]], invalid: texts('maybe') },
   publish: {
     valid: texts('2222:22,53/udp', '127.0.0.1:8001-8002:80-81'),
     invalid: texts('0:22', '65536:22', '22:22,22:23', 'host:22:22', '22/sctp'),
@@ -292,6 +294,8 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'health-retries': [],
   restart: [],
   'update-order': ['service'],
+  networks: ['image'],
+  outbound: ['image'],
   'replica-group': ['service'],
   'primary-check': [],
   'proxy-protocol': [],

@@ -167,24 +167,33 @@ export const privateFields: Fields = {
   triggers: [],
 }
 
-/** `own` has the fields under `x-fnd`. */
-export function publicFields(name: string, service: Value, own: Fields): Fields {
+/**
+ * `own` has the fields under `x-fnd`. Docker publishes no port of a service whose networks are all
+ * internal.
+ */
+export function publicFields(
+  name: string,
+  service: Value,
+  own: Fields,
+  isInternal: boolean,
+): Fields {
   const { notes } = service.origin.scope.reading
   const all = service.itemsOf('ports').flatMap(item => publishedOf(service, item) ?? [])
   const hasHost = Boolean(own.host?.some(Boolean) || own.triggers?.some(one => one.host?.length))
-  const open = all.filter(one => hasHost || !one.isLocal)
+  const open = all.filter(one => hasHost || !(one.isLocal || isInternal))
   const web = open.filter(one => one.whyPrivate === undefined)
   const usable = web.filter(one => !one.isLocal || web.every(it => it.isLocal)).map(one => one.port)
   const chosen = own.port || (usable.find(one => usualWebPorts.includes(one)) ?? usable[0])
   const port = hasHost || open.length > 0 ? chosen : undefined
   const candidates = new Set(all.flatMap(one => (one.whyPrivate ? [] : one.port)))
   const remedy = candidates.size > 1 ? 'x-fnd.host and x-fnd.port make' : 'x-fnd.host makes'
+  const cause = isInternal ? 'its networks are internal' : 'it is bound to one address of the host'
   const closed = all.filter(one => one.label !== String(port) && !isPublishedBy(own, one))
   for (const one of closed) {
     const otherwise =
       port !== undefined
         ? `a service has one public port, here ${port}; x-fnd.port chooses another`
-        : `it is bound to one address of the host; ${remedy} it public`
+        : `${cause}; ${remedy} it public`
     notes.add(`${name}: port ${one.label} stays private, because ${one.whyPrivate ?? otherwise}`)
   }
   warnOfSwappedEntries(service, own)
