@@ -22,7 +22,9 @@ const services = {
 /** Returns a line of shell that prints those of the addresses at which the page is served. */
 function probe(addresses: readonly string[]): string {
   const fetchPage = `timeout 10 wget -qO- http://$a/ 2> /dev/null | grep -q '${page}'`
-  return `for a in ${addresses.join(' ')}; do ${fetchPage} && echo $a; done; true`
+  const loop = `for a in ${addresses.join(' ')}; do ${fetchPage} && echo $a; done`
+  // Without a name server, an unknown name fails at once.
+  return `echo nameserver 127.0.0.1 > /etc/resolv.conf; ${loop}; true`
 }
 
 async function reachedFrom(stack: MountingStack, name: string, addresses: readonly string[]) {
@@ -41,7 +43,7 @@ test.each([false, true])(
     await makeShellImage(daemon.docker)
     await using fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
     using stack = new MountingStack(fnd, 'shop')
-    const plain = Object.entries(services).map(([name, { networks, ...rest }]) => [name, rest])
+    const plain = Object.entries(services).map(([name, one]) => [name, { ...one, networks: [] }])
     await stack.deploy(Object.fromEntries(plain), { top })
     const gateway = await stack.sh('db', `ip route | awk '/default/ { print $3 }'`)
     using outside = Bun.serve({ hostname: gateway, port: 0, fetch: () => new Response(page) })
@@ -57,7 +59,11 @@ test.each([false, true])(
     expect(await reachedFrom(stack, 'proxy', await waysToDb())).toEqual(await waysToDb())
     expect(await reachedFrom(stack, 'db', [host])).toEqual([host])
 
-    await stack.deploy(services, { top })
+    // The deploy fails unless this job reaches the database, and not the host.
+    const check = `test "$(${probe(['db:5432', host])})" = db:5432`.replaceAll('$', '$$$$')
+    const job = { ...services.db, volumes: [], networks: ['back'], depends_on: ['db'] }
+    const migrate = { ...job, command: ['sh', '-c', check], 'x-fnd': { run_once: true } }
+    await stack.deploy({ ...services, migrate }, { top })
     const toDb = [...(await waysToDb()), 'store:5432']
     const toApi = ['api:8080', `${await addressOf('api')}:8080`]
     const fromDb = [...toApi, host, 'proxy:8080', `${await addressOf('proxy')}:8080`]
@@ -135,3 +141,15 @@ test('networks hold across nodes', async () => {
   expect(await reachedFrom(stack, 'proxy', ['api:8080', ...toDb])).toEqual(['api:8080'])
   expect(await reachedFrom(stack, 'db', ['api:8080', 'proxy:8080'])).toEqual(['api:8080'])
 }, 600_000)
+
+test('networks that would not be enforced are refused, and nothing is stored', async () => {
+  await using daemon = await Daemon.start({ bridge: true })
+  await makeShellImage(daemon.docker)
+  await using fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_ISOLATION: 'process' })
+  using stack = new MountingStack(fnd, 'shop', { 'hello.js': 'export default () => "hello"' })
+  expect(await stack.deploy(services, { top, code: 1 })).toContain('cannot be enforced on node')
+  const { stderr } = await stack.run('deploy hello.js --app shop --no-outbound')
+  expect(stderr).toContain('hello does not run in a container')
+  expect(await stack.json('fns list')).toEqual([])
+  await fnd.stop()
+}, 120_000)

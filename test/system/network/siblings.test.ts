@@ -3,6 +3,7 @@
  * network namespaces of this process.
  */
 import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { getServers, setServers } from 'node:dns/promises'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { systemClock } from '../../../src/base/time/clock.ts'
@@ -13,6 +14,7 @@ import { hostTable } from '../../../src/network/host-rules.ts'
 import { addedNamesOf } from '../../../src/network/hosts-file.ts'
 import { LocalApp } from '../../../src/network/local-app.ts'
 import type { NamedPort, ServiceName } from '../../../src/network/named-ports.ts'
+import { respondTo } from '../../../src/network/resolver.ts'
 import { readSurroundings } from '../../../src/network/surroundings.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { until } from '../../until.ts'
@@ -206,3 +208,27 @@ test('a running container keeps the route and the addresses that it has', async 
     expect(container.enter(reachablePorts)).toEqual(own)
   }
 })
+
+test.each([true, false])(
+  'UDP, ping and DNS get outside only with outbound: %p',
+  async hasOutbound => {
+    const sources = { own: () => '192.0.2.99', outside: () => expect.unreachable() }
+    const data = async (
+      socket: Bun.udp.Socket<'buffer'>,
+      query: Buffer,
+      port: number,
+      to: string,
+    ) => void socket.send((await respondTo(query, sources)) ?? '', port, to)
+    const nameServer = await Bun.udpSocket({ hostname: '127.0.0.1', socket: { data } })
+    resources.defer(() => nameServer.close())
+    resources.adopt(getServers(), setServers)
+    setServers([`127.0.0.1:${nameServer.port}`])
+    startNode({ ...web, opensAnyPort: true, hasOutbound })
+
+    const lookUp = (name: string) => container.run(`busybox nslookup -type=a ${name} 127.0.0.11`)
+    expect(await lookUp('db.')).toContain(dbAddress)
+    expect(await lookUp('mail.test')).toContain(hasOutbound ? '192.0.2.99' : 'NXDOMAIN')
+    for (const line of [`echo > /dev/udp/${host.address}/9`, `busybox ping -c 1 ${host.address}`])
+      expect((await container.run(line)).includes('not permitted'), line).toBe(!hasOutbound)
+  },
+)
