@@ -32,7 +32,13 @@ import { rolledBackPort } from './visitors.ts'
 import { addedPaths, diskInMemory, keptVolume, removedPaths } from './volumes.ts'
 
 /** Rules that apply even before a trial start has shown whether an image is a service. */
-const limits: readonly Rule[] = [fitsProcess, fitsQuota, runsOnNode, honoursPermissionFlag, separatesContainer]
+const limits: readonly Rule[] = [
+  fitsProcess,
+  fitsQuota,
+  runsOnNode,
+  honoursPermissionFlag,
+  separatesContainer,
+]
 
 const rules: readonly Rule[] = [
   ...limits,

@@ -7,8 +7,10 @@ import type { NetworkSurvey } from '../../network/survey.ts'
 import type { Transition } from '../../store/state/transition.ts'
 import { forWrittenFns, isWritten, type Rule } from './rule.ts'
 
+const isImage = ({ image }: Fn): boolean => !image.startsWith('bundle:')
+
 export const separatesContainer: Rule = forWrittenFns(({ after: { wanted } }) => {
-  if (!wanted.image.startsWith('bundle:') || !isSeparated(separationOf(wanted))) return []
+  if (isImage(wanted) || !isSeparated(separationOf(wanted))) return []
   const message =
     `${wanted.name} does not run in a container, so fnd cannot apply networks or outbound to it; ` +
     'remove the setting, or deploy it with a Dockerfile'
@@ -24,7 +26,7 @@ export async function checkSeparation(
   survey: NetworkSurvey,
 ): Promise<void> {
   const needsFirewall = (fn: Fn | undefined): boolean =>
-    fn !== undefined && isSeparated(separationOf(fn)) && !isStopped(fn)
+    fn !== undefined && isImage(fn) && isSeparated(separationOf(fn)) && !isStopped(fn)
   const change = all
     .flatMap(({ fns }) => fns.filter(isWritten))
     .find(({ before, after }) => needsFirewall(after.wanted) && !needsFirewall(before?.wanted))

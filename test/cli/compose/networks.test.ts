@@ -39,7 +39,7 @@ test('a service of another profile counts, because it may still run', () => {
   expect(readStack('x: ', services).networks).toEqual(['x'])
 })
 
-test('only a service whose networks are all internal is confined, and its ports stay closed', () => {
+test('a service is confined and private only if all its networks are internal', () => {
   const { outbound, fn, notes } = readStack('default: {internal: "True"}, x: {internal: false}', {
     a: 'ports: [80]',
     b: 'ports: [80], networks: [default, x]',

@@ -1,7 +1,7 @@
 /** A proxy in `front`, a database in the internal network `back`, and an API in both. */
 import { expect, test } from 'bun:test'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { binary, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
@@ -142,14 +142,26 @@ test('networks hold across nodes', async () => {
   expect(await reachedFrom(stack, 'db', ['api:8080', 'proxy:8080'])).toEqual(['api:8080'])
 }, 600_000)
 
-test('networks that would not be enforced are refused, and nothing is stored', async () => {
+test('networks that would not be enforced are refused, at a deploy and at a start', async () => {
   await using daemon = await Daemon.start({ bridge: true })
   await makeShellImage(daemon.docker)
-  await using fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_ISOLATION: 'process' })
+  await using fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
+  const startWithoutFirewall = () =>
+    fnd.start('setpriv', ['--bounding-set=-net_admin', '--inh-caps=-net_admin', binary])
+  await startWithoutFirewall()
   using stack = new MountingStack(fnd, 'shop', { 'hello.js': 'export default () => "hello"' })
   expect(await stack.deploy(services, { top, code: 1 })).toContain('cannot be enforced on node')
   const { stderr } = await stack.run('deploy hello.js --app shop --no-outbound')
   expect(stderr).toContain('hello does not run in a container')
   expect(await stack.json('fns list')).toEqual([])
   await fnd.stop()
-}, 120_000)
+
+  await fnd.start()
+  await stack.deploy({ db: services.db }, { top })
+  await fnd.stop()
+  await startWithoutFirewall()
+  const refused = await stack.run('exec shop/db -- true')
+  expect(refused.stderr).toContain('db cannot be enforced on this node, because fnd lacks')
+  expect(await daemon.docker.listContainers()).toEqual([])
+  await fnd.stop()
+}, 300_000)

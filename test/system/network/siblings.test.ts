@@ -168,7 +168,7 @@ test('a container of an earlier release keeps loopback, also for later services'
   }
 })
 
-test("the subnet avoids the host's routes in any table, and the container's name servers", async () => {
+test("the subnet avoids the routes of any table, and the container's name servers", async () => {
   host.configure('route add 10.251.0.0/16 dev eth0', 'route add 10.250.249.0/24 dev eth0 table 52')
   container.configure('route add 10.249.0.0/16 dev eth0')
   writeFileSync(`${hostsFile}-resolver`, 'nameserver 10.248.248.53\n')
