@@ -150,7 +150,15 @@ export interface ContainerRules extends Separation {
 }
 
 export function containerTable(
-  { host, foreignTtl, hasResolver, siblings, logGroup, networks, hasOutbound = true }: ContainerRules,
+  {
+    host,
+    foreignTtl,
+    hasResolver,
+    siblings,
+    logGroup,
+    networks,
+    hasOutbound = true,
+  }: ContainerRules,
   redirect: Redirect,
 ): TableDefinition<ContainerSet> {
   const names = redirectRules(redirect)

@@ -137,7 +137,15 @@ export class LocalApp implements Disposable {
     const { networks, hasOutbound } = role
     const hasResolver = role.opensAnyPort === true
     const names = new ContainerNames(network, role, this.#view.names, this.#deps.surroundings)
-    const rules = { host, foreignTtl, hasResolver, siblings: names.subnet, logGroup, networks, hasOutbound }
+    const rules = {
+      host,
+      foreignTtl,
+      hasResolver,
+      siblings: names.subnet,
+      logGroup,
+      networks,
+      hasOutbound,
+    }
     const { table, whyNoNames } = network.enter(() =>
       openTable(redirect => containerTable(rules, redirect)),
     )

@@ -104,7 +104,6 @@ export const NFT_DYNSET_OP_UPDATE = 1
 export const NFT_JUMP = -3
 export const NFT_LOOKUP_F_INV = 1
 export const NFT_META_IIF = 4
-export const NFT_META_OIF = 5
 export const NFT_META_IIFNAME = 6
 export const NFT_META_L4PROTO = 16
 export const NFT_META_MARK = 3
