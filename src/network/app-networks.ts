@@ -50,7 +50,7 @@ export const hostsOfHost = '/etc/hosts'
 const retryMs = 5000
 const unit = { operation: 'updating the network of an app' }
 
-/** Throws `FndError` if the start needs a firewall, and `reason` says why it would have none. */
+/** Throws `FndError` if the start needs a firewall, which it lacks for `reason`. */
 function refuseUnenforced(spec: FnSpec, reason: string | undefined): void {
   if (reason === undefined || !isSeparated(spec)) return
   throw new FndError('init-failed', {
