@@ -48,7 +48,8 @@ test.each([
   ],
 ])('a function without request headers gets the context: %s', async (name, source) => {
   const fn = await fnd.deploy(name, { source })
-  const call = await enqueue(name === 'context' ? fn.url : fn.invokeUrl, 'text', trace)
+  const headers = { ...trace, 'fnd-invoke-key': fnd.token }
+  const call = await enqueue(name === 'context' ? fn.url : fn.invokeUrl, 'text', headers)
   expect(await waitForResult(fnd, call)).toMatchObject({ state: 'done' })
   if (name === 'worker') return
   expect(await (await fetch(`${call.location}/response`)).json()).toEqual(trace)
