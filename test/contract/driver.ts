@@ -308,8 +308,9 @@ function testStarts({ driverWith, started: startInstance, spec, under }: StartTe
       FN_FORMAT: 'http-stream',
     })
     expect(env.FN_LISTENER).toMatch(/^unix:\/.*\/lsnr\.sock$/)
+    expect(env.BUN_OPTIONS ?? '').toMatch(/^(?:--preload=\S+\/fnd-fixes\.js)?$/)
     const ours = Object.keys(env).filter(name =>
-      /^(FND_|BUN_(?!BE_BUN$)|npm_|SSH_|HOSTNAME)/.test(name),
+      /^(FND_|BUN_(?!BE_BUN$|OPTIONS$)|npm_|SSH_|HOSTNAME)/.test(name),
     )
     expect(ours).toEqual([])
   })

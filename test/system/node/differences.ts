@@ -12,7 +12,6 @@ const unknownKeyType = throws('Error ERR_OSSL_EVP_UNSUPPORTED_ALGORITHM')
 
 export const inFunctionsAndServices: Differences = {
   'URLs in fetch': {
-    'fetch-guards.fileUrl': accepted,
     'fetch-guards.credentialsInUrl': accepted,
   },
   'Guards around fetch': {
