@@ -3,6 +3,7 @@ import { parseExact, stringifyExact, tryParseJson } from '../base/parse/json-tex
 import { readJsonLines } from '../base/streams/json-lines.ts'
 import type { ClientConfig } from '../config/config.ts'
 import {
+  clusterVersionHeader,
   commitHeader,
   damageHeader,
   deployAgeHeader,
@@ -180,7 +181,8 @@ export class FndClient {
     if (shown === undefined && !isBelieved) return response
     if (shown !== undefined && shown >= floor.commandVersion) this.#version = shown
     else this.#version ??= await this.#identify(request)
-    if (shown === undefined) throw notFndError(this.url, response)
+    // Some of fnd's own responses have the id of a call too, such as that of a queued one.
+    if (!response.headers.has(clusterVersionHeader)) throw notFndError(this.url, response)
     return response
   }
 
