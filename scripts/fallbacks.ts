@@ -14,7 +14,7 @@ import { prepareSystem } from './system-packages.ts'
 import { root } from './testing/command.ts'
 import type { Counts } from './testing/job.ts'
 import { exitWithCounts, runSteps } from './testing/runner.ts'
-import { casesWith, hasSharedSuites } from './testing/shared-suites.ts'
+import { cases, hasSharedSuites } from './testing/shared-suites.ts'
 import { fileJob } from './testing/test-jobs.ts'
 
 /** Returns a script that stands in for `dist/fnd`. */
@@ -59,11 +59,9 @@ async function main(): Promise<Counts> {
   const leftOut = Object.keys(fallback.leftOut)
   const jobs = [
     ...(fallback.hasOwnTests ? ownTests.map(file => fileJob(file, { bun })) : []),
-    ...(await Promise.all(
-      (hasSharedSuites ? outsideFolders : []).map(folder =>
-        casesWith(standIn, `faults/${folder}`, leftOut),
-      ),
-    )),
+    ...(hasSharedSuites ? outsideFolders : []).map(folder =>
+      cases(`faults/${folder}`, { program: standIn, selects: name => !leftOut.includes(name) }),
+    ),
   ].filter(job => words.length === 0 || words.some(word => job.name.includes(word)))
   if (jobs.length === 0) throw new Error('There is no test to run.')
   for (const [one, reason] of Object.entries(fallback.leftOut))

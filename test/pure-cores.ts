@@ -62,6 +62,7 @@ export const coreHelpers = [
   'src/store/queue/entry.ts',
   'src/store/queue/rows.ts',
   'src/model/network/app-network.ts',
+  'src/model/network/host-access.ts',
   'src/model/routing/open-invoke.ts',
   'src/model/services/finished.ts',
   'src/model/routing/methods.ts',

@@ -11,6 +11,7 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
     'test/system/upgrade/containers.test.ts',
     'test/system/upgrade/compose-mounts.test.ts',
   ],
+  'closed defaults': ['shared/faults/closed', 'shared/faults/closed/open-host'],
   Docker: ['test/system/docker/stack.test.ts', 'test/system/docker/survivors.test.ts'],
   systemd: ['test/system/service/service.test.ts'],
   'the sandbox': ['test/system/functions/hostile.test.ts'],
@@ -143,11 +144,13 @@ export const sandboxedFiles = new RegExp(
 
 /**
  * Chromium aborts its requests whenever another test adds a network interface, and the apps of the
- * recipes and the Node samples must not reach the internet. The recipe for a domain boots a
- * machine without a network.
+ * recipes and the Node samples must not reach the internet. The tests in `closed` give their
+ * stand-ins real addresses. The recipe for a domain boots a machine without a network.
  */
-export const ownNetworkFiles =
-  /^test\/system\/((tools|node|compose|console|clients|closed)\/|windows\/client|recipes\/(?!domain))/
+export const ownNetworkFiles = new RegExp(
+  '^test/system/((tools|node|compose|console|clients|closed)/|' +
+    'windows/client|recipes/(?!domain))',
+)
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
 export const unbatchedFiles: readonly string[] = [

@@ -32,27 +32,38 @@ function suite(title: string, command: readonly string[], sharing: Sharing = 'no
   return { name, sharing, expected: timeOf(name), run: () => runSuite(command) }
 }
 
-/** A suite has one slot of the scheduler, so it runs one case at a time beside other servers. */
-function cases(folder: string, sharing: Sharing = 'normal'): Job {
-  const flags = ['--cases', join(shared, folder), '--jobs', sharing === 'normal' ? '1' : '2']
-  const env = folder === 'faults/closed' ? [] : withOpenDefaults
-  return suite(folder, [...env, 'node', join(shared, 'cases/run.mjs'), binary, ...flags], sharing)
+interface CaseOptions {
+  readonly sharing?: Sharing
+  /** A stand-in for the binary. */
+  readonly program?: string
+  readonly selects?: (name: string) => boolean
+  readonly env?: readonly string[]
+  readonly title?: string
 }
 
-/** Runs a folder's cases with a stand-in for the binary. The runner can only select, by name. */
-export async function casesWith(
-  standIn: string,
-  folder: string,
-  leftOut: readonly string[],
-): Promise<Job> {
-  const dir = join(shared, folder)
+/** The runner can only select cases, by name. */
+async function caseNamesIn(dir: string): Promise<string[]> {
   const files = readdirSync(dir).filter(name => name.endsWith('.cases.mjs'))
   const modules = await Promise.all(files.map(name => import(join(dir, name))))
-  const names = modules.flatMap(module => Object.keys(module.default))
-  const only = names.filter(name => !leftOut.includes(name)).map(name => `--only=${name}`)
-  const runner = [...withOpenDefaults, 'node', join(shared, 'cases/run.mjs'), standIn]
-  return suite(folder, [...runner, '--cases', dir, '--jobs', '1', ...only])
+  return modules.flatMap(module => Object.keys(module.default))
 }
+
+/** A suite has one slot of the scheduler, so it runs one case at a time beside other servers. */
+export function cases(folder: string, options: CaseOptions = {}): Job {
+  const { sharing = 'normal', program = binary, env = withOpenDefaults, selects } = options
+  const dir = join(shared, folder)
+  async function run(): Promise<Outcome> {
+    const names = selects === undefined ? [] : (await caseNamesIn(dir)).filter(selects)
+    const flags = ['--cases', dir, '--jobs', sharing === 'normal' ? '1' : '2']
+    const only = names.map(name => `--only=${name}`)
+    return runSuite([...env, 'node', join(shared, 'cases/run.mjs'), program, ...flags, ...only])
+  }
+  const name = `shared/${options.title ?? folder}`
+  return { name, sharing, expected: timeOf(name), run }
+}
+
+/** This case watches its app through a server on loopback, which the other cases want closed. */
+const needsOpenHost = (name: string): boolean => name === 'late-address-server'
 
 /** The runner installs the samples that the cache lacks, which only one run may do at a time. */
 function samples(title: string, folder: string, args: readonly string[] = [binary]): Job {
@@ -99,14 +110,16 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/apart'),
   cases('faults/background'),
   cases('faults/calls'),
+  cases('faults/closed', { env: [], selects: name => !needsOpenHost(name) }),
+  cases('faults/closed', { title: 'faults/closed/open-host', selects: needsOpenHost }),
   cases('faults/compose'),
   cases('faults/containers'),
   // It counts fnd's CPU time during a request, which grows if its client starves.
-  cases('faults/containment', 'alone'),
+  cases('faults/containment', { sharing: 'alone' }),
   cases('faults/daily'),
   cases('faults/data'),
   // One of its cases counts the free memory.
-  cases('faults/databases', 'alone'),
+  cases('faults/databases', { sharing: 'alone' }),
   cases('faults/deploys'),
   cases('faults/edge'),
   cases('faults/everyday'),

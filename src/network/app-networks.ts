@@ -66,10 +66,7 @@ export class AppNetworks implements Disposable {
   readonly #deps: AppNetworksDeps
   /** The apps that have had an instance here, by id. */
   readonly #apps = new Map<string, LocalApp>()
-  /**
-   * The apps with private ports, by id. Each value is the holder of that app's ports in the firewall
-   * table.
-   */
+  /** The apps with private ports, by id. Each value holds that app's ports in the firewall. */
   readonly #withPorts = new Map<string, { allowFrom: readonly string[] }>()
   readonly #outdated = new Set<string>()
   #hosts = ''

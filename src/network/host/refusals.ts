@@ -47,7 +47,7 @@ export class Refusals implements Disposable {
     return { [Symbol.dispose]: () => void this.#processes.delete(process) }
   }
 
-  /** Must run in the container's network, which has a loopback of its own. Throws `SyscallError`. */
+  /** Must run in the container's network, whose loopback is its own. Throws `SyscallError`. */
   watchContainer(onRefusal: OnRefusal): PacketLog | undefined {
     return this.#log && new PacketLog(() => onRefusal('metadata'))
   }

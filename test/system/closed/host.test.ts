@@ -93,7 +93,8 @@ beforeAll(async () => {
       'web/server.cjs': probeService,
       'web/Procfile': 'web: node server.cjs\n',
       'eager/server.cjs': `require('node:net').connect(process.env.DB_PORT, '127.0.0.1', () =>
-        require('node:http').createServer((_, response) => response.end('up')).listen(process.env.PORT))`,
+        require('node:http').createServer((_, response) => response.end('up'))
+          .listen(process.env.PORT))`,
       'eager/Procfile': 'web: node server.cjs\n',
     }),
   )
