@@ -885,8 +885,8 @@ export const mutations: readonly Mutation[] = [
     'a batch follows one that lacks some requests',
     ['sessions'],
     `${redis}/sessions.ts`,
-    '!mayOverlap || !call.isAllSent',
-    '!mayOverlap',
+    'if (!call.isAllSent) break',
+    'if (false) break',
   ),
   singleEdit(
     '66f',

@@ -16,18 +16,10 @@ import {
   decideMode,
   describeMode,
   ignoredByFunction,
-  type Mode,
   type ModeOptions,
-  type ProjectFacts,
 } from './service/mode.ts'
-import type { RuleSupport } from './static/rule-warnings.ts'
 
-export interface CodeOptions
-  extends ModeOptions,
-    Overrides,
-    NativeOptions,
-    RuleSupport,
-    IgnoreOptions {
+export interface CodeOptions extends ModeOptions, Overrides, NativeOptions, IgnoreOptions {
   /** The files given with `--env-file`, which are left out of the bundle, and their variables. */
   readonly envFile?: {
     readonly paths: readonly string[]
@@ -37,10 +29,6 @@ export interface CodeOptions
   readonly include?: readonly string[]
   /** False leaves the code of packages as it is. */
   readonly patch?: boolean
-  /** Whether the server runs web services; asked only if the code could be a function too. */
-  readonly hasServices?: () => Promise<boolean>
-  readonly hasSites?: () => Promise<boolean>
-  readonly hasFunctionsOnNode?: () => Promise<boolean>
   /** The function is set to run on the host's Node. */
   readonly isForNode?: boolean
 }
@@ -62,7 +50,7 @@ export async function buildBundleContent(
   const envFiles = (options.envFile?.paths ?? []).filter(isFile).map(one => realpathSync(one))
   const { factsOf } = await import('./service/facts.ts')
   const facts = stat.isDirectory() ? factsOf(path, options) : undefined
-  const mode = await supportedMode(options, facts)
+  const mode = decideMode(options, facts)
   if (mode.kind === 'static') {
     const { bundleSite } = await import('./static/content.ts')
     const site = await bundleSite(path, mode.dir, { ...options, envFiles })
@@ -161,21 +149,6 @@ function leaveOut(
   return { ...lean, notes: [...(content.notes ?? []), note] }
 }
 
-/** With an older node in the cluster, code is deployed as that node's release would deploy it. */
-async function supportedMode(options: CodeOptions, facts: ProjectFacts | undefined): Promise<Mode> {
-  const mode = decideMode(options, facts)
-  if (mode.kind === 'service' && facts?.entry && (await options.hasServices?.()) === false) {
-    return decideMode(options, { ...facts, unserved: 'a node is too old for web services' })
-  }
-  if (mode.kind !== 'static' || (await options.hasSites?.()) !== false) return mode
-  if (options.mode === undefined && facts?.preset?.package === 'astro') {
-    return decideMode({ ...options, mode: 'service' }, facts)
-  }
-  throw new CliError('failed', 'a node is too old for static sites', {
-    hint: 'upgrade fnd on every node and retry',
-  })
-}
-
 /** Leaves files out, unless the code references them. */
 export function withoutFiles(
   bundle: BundleContent,
@@ -204,6 +177,5 @@ async function bundleFunction(path: string, options: CodeOptions): Promise<Bundl
       hint: 'to deploy an executable, or a script in another language, add --exec',
     })
   }
-  const supportsNode = (await options.hasFunctionsOnNode?.()) !== false
-  return bundleModule(entry, { ...options, supportsNode, ...(isDir && { dir: path }) })
+  return bundleModule(entry, { ...options, supportsNode: true, ...(isDir && { dir: path }) })
 }

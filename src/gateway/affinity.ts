@@ -20,8 +20,6 @@ export interface AffinityDeps {
   readonly invoker: Invoker<FnRoute>
   readonly versions: Pick<VersionRoutes, 'choose' | 'chooseAgain'>
   readonly sessions: Pick<Sessions, 'add' | 'get' | 'find'>
-  /** False while older nodes, which know no pins, are in the cluster. */
-  readonly isSupported: () => boolean
   readonly nodeOf: (call: FinishedCall) => number
 }
 
@@ -38,10 +36,10 @@ export class Affinity implements Invoker<FnRoute> {
   }
 
   call(route: FnRoute, request: CallRequest): void {
-    const { invoker, versions, isSupported } = this.#deps
+    const { invoker, versions } = this.#deps
     const { trigger } = request
     const mayPin = trigger !== undefined && (trigger.url.includes('EIO=') || isSticky(route))
-    if (!mayPin || !isSupported()) return invoker.call(versions.choose(route), request)
+    if (!mayPin) return invoker.call(versions.choose(route), request)
     const query = new URLSearchParams(/\?(.*)/.exec(trigger.url)?.[1])
     const sid = query.has('EIO') ? query.get('sid') : null
     if (sid !== null) return void this.#continueSession(route, request, sid)

@@ -17,7 +17,7 @@ import { quotaMbOf } from '../model/memory-quota.ts'
 import { hasPrivatePorts } from '../model/network/private-ports.ts'
 import { routeId } from '../model/objects.ts'
 import type { FnRoute } from '../store/state/state.ts'
-import { earlierWaitVersion, parseCallHead, ResponseHeadReader, stampOf } from './call-wire.ts'
+import { parseCallHead, ResponseHeadReader, stampOf } from './call-wire.ts'
 import type { ClusterLoad, Decision, Explanation, FnFootprint } from './cluster-load.ts'
 import { needMbOf } from './cluster-load.ts'
 import type { HandOffDeps } from './hand-off.ts'
@@ -60,7 +60,6 @@ export interface BalancerDeps {
   readonly prewarm: HandOffDeps['prewarm']
   /** Whether a peer is connected for calls. */
   readonly takesCalls?: (node: number) => boolean
-  readonly clusterVersion: () => number
   readonly waitMs: number
   readonly newCallId: () => string
   readonly nowMs: () => number
@@ -306,10 +305,6 @@ export class Balancer implements Placer {
 
   nowMs(): number {
     return this.#deps.nowMs()
-  }
-
-  sendsEarlierWaits(): boolean {
-    return this.#deps.clusterVersion() >= earlierWaitVersion
   }
 
   decide(call: PlacedCall): Decision | FndError | undefined {

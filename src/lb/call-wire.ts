@@ -16,11 +16,9 @@ export interface CallHead {
   readonly headers: string
   /** Sent only when every node has command version 6. */
   readonly pin?: Pin | undefined
-  /** Whole milliseconds. Sent only when every node has `earlierWaitVersion`. */
+  /** Whole milliseconds. */
   readonly earlierWaitMs?: number | undefined
 }
-
-export const earlierWaitVersion = 9
 
 /**
  * Grows with each change of the function or its app. All nodes see the same changes in one order,

@@ -28,7 +28,6 @@ export interface Placer {
   readonly waitMs: number
   nowMs(): number
   /** Whether all nodes understand `CallHead.earlierWaitMs`. */
-  sendsEarlierWaits(): boolean
   /** An error ends the call. */
   decide(call: PlacedCall): Decision | FndError | undefined
   runLocally(call: PlacedCall): void
@@ -348,7 +347,7 @@ export class PlacedCall implements CallRequest, FinishedCall {
     const fnId = routeId(route)
     // A session stays on its instance, so its node need not know the newest version.
     const stamp = pin?.kind === 'session' ? 0 : stampOf(route)
-    const hasWaited = this.earlierWaitMs >= 1 && this.#placer.sendsEarlierWaits()
+    const hasWaited = this.earlierWaitMs >= 1
     const earlierWaitMs = hasWaited ? Math.round(this.earlierWaitMs) : undefined
     const head = { callId, fnId, stamp, hasOtherRoom, length, headers, pin, earlierWaitMs }
     return encodeCallHead(head)

@@ -28,9 +28,6 @@ export type OffsiteTarget = BucketAddress & OffsiteSecrets
 
 export const offsiteKeyPattern = /^[0-9a-f]{64}$/
 
-/** The command version from which every member can read points of format 2, and protect points. */
-export const packedPointsSince = 9
-
 export const everyMsMin = 5000
 export const everyMsMax = 7 * 86_400_000
 

@@ -73,9 +73,6 @@ const pollMs = 20
 const firstReportsTimeoutMs = 3000
 /** An unresponsive node delays a hand-off by at most this time. */
 const flushTimeoutMs = 2000
-/** Nodes with an older command version send no load reports. */
-const reportsSince = 4
-const pinsSince = 6
 
 export function openBalancer(
   { store, safeMode, peers }: ClusterNode,
@@ -110,7 +107,6 @@ export function openBalancer(
     prewarm: prewarmOn,
     volumes: deps.volumes,
     takesCalls: node => peerCalls.ready.has(node),
-    clusterVersion: () => store.state.clusterVersion(),
     random: Math.random,
     newCallId: () => ids.next(),
     routeOf: id => store.versions.byId(id),
@@ -196,7 +192,6 @@ export function openBalancer(
   const webSockets = new WebSockets(balancer)
   const sessions = new Sessions(peers)
   peerCalls.handlers.register({ calls: sessions.handlers })
-  let hasPins = false
   return {
     balancer,
     webSockets,
@@ -204,10 +199,6 @@ export function openBalancer(
       invoker: webSockets,
       versions: store.versions,
       sessions,
-      isSupported: () => {
-        hasPins ||= store.state.clusterVersion() >= pinsSince
-        return hasPins
-      },
       nodeOf: call => (call instanceof PlacedCall ? call.at : selfId),
     }),
     route(fnId) {
@@ -242,11 +233,8 @@ async function waitForReports(
   loads: ClusterLoad,
   { ready }: PeerCalls,
 ): Promise<void> {
-  const isAwaited = ({ id, isConnected, commandVersion = 0 }: PeerStatus) =>
-    isConnected &&
-    commandVersion >= reportsSince &&
-    store.state.node(id)?.state === 'active' &&
-    !(loads.isKnown(id) && ready.has(id))
+  const isAwaited = ({ id, isConnected }: PeerStatus) =>
+    isConnected && store.state.node(id)?.state === 'active' && !(loads.isKnown(id) && ready.has(id))
   const haveReported = () => !peers.states().some(isAwaited)
   await pollUntil(systemClock, haveReported, { pollMs, timeoutMs: firstReportsTimeoutMs })
 }

@@ -159,7 +159,6 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
       leader,
       contents,
       newId,
-      gate: cluster.gate,
       stored: queue,
       clusterVersion,
       refusals: watchRefusals(deps, functions),
@@ -175,8 +174,6 @@ export function openQueue(deps: QueueNodeDeps): QueueNode {
     linearize,
     consumer: consumerOn,
     policyOf,
-    gate: cluster.gate,
-    clusterVersion,
     reachable: () => [
       nodeId,
       ...peers.states().flatMap(({ id, isConnected }) => (isConnected ? [id] : [])),

@@ -1,7 +1,7 @@
 /** Brings the bucket up to date: makes a point if anything has changed, and prunes. */
 import { isDeepStrictEqual } from 'node:util'
 import { FndError } from '../base/errors.ts'
-import { type OffsiteReport, packedPointsSince } from '../model/offsite.ts'
+import type { OffsiteReport } from '../model/offsite.ts'
 import { appOfVolume } from '../model/volumes/volume.ts'
 import { type BackupFile, type BackupPart, gapsOf } from '../store/snapshot/backup.ts'
 import { filesOfSnapshot, statePath } from '../store/snapshot/sections.ts'
@@ -121,13 +121,12 @@ async function writePoint(
 
 /** Resolves with the files that the point lists for it. */
 async function uploadPart(
-  { cluster, thread }: JobContext,
+  { thread }: JobContext,
   part: BackupPart,
   advance: (bytes: number) => void,
 ): Promise<BackupFile[]> {
   const { path, bytes, sha256, localPath } = part
-  // A member of release 0.5.0 may become the leader, and must be able to continue the series.
-  if (localPath && path === statePath && cluster.state.clusterVersion() >= packedPointsSince) {
+  if (localPath && path === statePath) {
     const files: BackupFile[] = []
     for (const file of filesOfSnapshot(localPath)) {
       files.push(await thread.call('addStateFile', { ...file, snapshotPath: localPath }))

@@ -71,7 +71,6 @@ export class Service implements OffsiteService {
     const { store, state, clock } = this.#cluster
     const { clusterId } = store.identity
     // A cluster that cannot store the settings must not take the prefix from another.
-    await state.checkUpgrade([{ type: 'offsite.disable' }])
     const repository = new Repository(new S3Bucket({ ...address, ...secrets }), secrets.key)
     const owner = await findOwner(repository)
     const { settings, report } = state.offsite() ?? {}

@@ -19,7 +19,6 @@ import { isStopped } from '../model/services/stopped.ts'
 import type { ProcessCounts } from '../model/settings/setting-types.ts'
 import type { WorkerReport } from '../rollout/workers.ts'
 import type { Store } from '../store/replica.ts'
-import { workerRolloutsSince } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { WireProcessType } from '../wire/functions.ts'
 import type { ProcessCoordinator } from './coordinator.ts'
@@ -113,10 +112,10 @@ export function openProcesses(deps: ProcessesDeps): Processes {
   }
 }
 
-function hasWorkersToTry({ state, bundles }: Store, route: FnRoute): boolean {
+function hasWorkersToTry({ bundles }: Store, route: FnRoute): boolean {
   if (isStopped(route.fn)) return false
   const hash = bundleHashOf(withoutRollout(route))
   const manifest = hash === undefined ? imageServiceOf(route.fn) : bundles.get(hash)?.manifest
-  if (manifest?.kind !== 'service' || state.clusterVersion() < workerRolloutsSince) return false
+  if (manifest?.kind !== 'service') return false
   return workerNamesOf(processCountsOf(manifest, route.fn.annotations)).length > 0
 }

@@ -10,12 +10,10 @@ import { publicAttemptError } from '../exec/calls/public-error.ts'
 import type { ShownState } from '../model/queue/call-states.ts'
 import type { Policy } from '../model/queue/retry-policy.ts'
 import { ifIntact } from '../store/damage/damage.ts'
-import type { ChangeResult, ChangeResults, Content } from '../store/queue/commands.ts'
-import { type CancelledRun, cancelledRunsSince } from '../store/queue/commands.ts'
-import { callsMax, moveVersion } from '../store/queue/entry.ts'
+import type { CancelledRun, ChangeResult, ChangeResults, Content } from '../store/queue/commands.ts'
+import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { type CallRow, isFinished } from '../store/queue/rows.ts'
-import type { Feature } from '../store/state/features.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import { type CallFilter, indexFor, needsNodes, rowTestOf } from './call-filter.ts'
 import type { Contents } from './contents.ts'
@@ -42,8 +40,6 @@ export interface QueuedCallsDeps {
   readonly reachable: () => readonly number[]
   readonly consumer: (node: number) => ConsumerPort
   readonly policyOf: (fnId: string) => Policy
-  readonly clusterVersion: () => number
-  readonly gate: { require(features: readonly Feature[]): Promise<void> }
 }
 
 /** A `caller` has only the call's signed URL, and may not read what the function printed. */
@@ -77,7 +73,6 @@ export interface StoredMessage {
 const waitersMax = 10_000
 /** Limit of the rows scanned for one page. A filtered page may be short and still have a cursor. */
 const scannedMax = 5000
-const movedCalls: Feature = { name: 'redriving calls to another function', since: moveVersion }
 
 export class QueuedCalls {
   readonly #deps: QueuedCallsDeps
@@ -178,10 +173,9 @@ export class QueuedCalls {
     ids: readonly string[],
     { toFnId = lane, auditOf }: ChangeOptions = {},
   ): Promise<ChangeResults> {
-    const { leader, policyOf, gate } = this.#deps
+    const { leader, policyOf } = this.#deps
     if (ids.length === 0) return []
     const isMove = type === 'redrive' && toFnId !== lane
-    if (isMove) await gate.require([movedCalls])
     const audit = auditOf?.(fnIdOf(lane), ids)
     const runs = type === 'cancel' ? await this.#runsOf(ids) : undefined
     const { result } = await leader.commit(
@@ -201,7 +195,6 @@ export class QueuedCalls {
 
   /** The result of a cancelled attempt is ignored, so the cancellation has to record it. */
   async #runsOf(ids: readonly string[]): Promise<CancelledRun[] | undefined> {
-    if (this.#deps.clusterVersion() < cancelledRunsSince) return undefined
     const runs = (await this.viewsOf(ids)).flatMap(({ id, row, running }) =>
       running ? { id, attempt: row.attempt, startedMs: running.sinceMs, nodeId: running.node } : [],
     )

@@ -13,9 +13,7 @@ import {
   type NewCall,
   sharesSince,
 } from '../store/queue/commands.ts'
-import { queueVersion } from '../store/queue/entry.ts'
 import { shareOf } from '../store/queue/shares.ts'
-import type { Feature } from '../store/state/features.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import { type Contents, noBytes } from './contents.ts'
@@ -53,7 +51,6 @@ export interface Accepted {
 
 export interface IntakeDeps {
   /** Refuses what a member with an older fnd does not support. */
-  readonly gate: { readonly isOpen: boolean; require(features: readonly Feature[]): Promise<void> }
   readonly leader: Pick<LeaderPort, 'commit'>
   readonly contents: Contents
   readonly newId: () => string
@@ -74,7 +71,6 @@ const pendingCallBytes = 4096
 /** Long enough for an election. */
 const commitTimeoutMs = 5000
 const retryMs = 50
-const queuedCalls: Feature = { name: 'queued calls', since: queueVersion }
 const notSentCodes: readonly ErrorCode[] = [
   'no-leader',
   'peer-unreachable',
@@ -155,8 +151,7 @@ export class Intake {
 
   async #buildCall(submission: Submission): Promise<NewCall> {
     const { fn, routeId, lines, body, options, instructions, sender } = submission
-    const { contents, newId, preview, gate, stored, clusterVersion } = this.#deps
-    if (!gate.isOpen) await gate.require([queuedCalls])
+    const { contents, newId, preview, stored, clusterVersion } = this.#deps
     const { dueMs = 0, orderKey, idempotencyKey: key, callback } = options
     contents.checkFits(0)
     const head = encodeHead(lines, { callback, routeId, key: orderKey, ...instructions })

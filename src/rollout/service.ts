@@ -10,7 +10,6 @@ import type { Fn } from '../model/objects.ts'
 import { groupOfRoute } from '../model/services/replica-groups.ts'
 import { hasVolume } from '../model/volumes/volume-settings.ts'
 import type { Command } from '../store/state/commands.ts'
-import { rolloutsSince, workerRolloutsSince } from '../store/state/kinds/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { transitionsOf } from '../store/state/transition.ts'
 import type { RolloutStatus } from '../wire/versions.ts'
@@ -57,16 +56,15 @@ export function rolloutService(deps: {
   const needsRollout = (route: FnRoute) =>
     route.rollout !== undefined ||
     exec.specs.isStatic(route) ||
-    (exec.specs.isService(route) && store.state.clusterVersion() >= workerRolloutsSince) ||
+    exec.specs.isService(route) ||
     balancing.balancer.hasInstances(route) ||
-    ((isKeptWarm(route.fn) || exec.specs.isService(route)) && exec.specs.needsInstances(route))
+    (isKeptWarm(route.fn) && exec.specs.needsInstances(route))
   const rolloutsOf = (fnIds: readonly string[]) =>
     fnIds.flatMap(id => store.routes.fnById(id)?.rollout ?? [])
   return {
     plan(command, id) {
       const changes = transitionsOf(store, command).flatMap(({ fns }) => fns)
       const resultIds = changes.filter(awaitsState).flatMap(({ after }) => after?.fn.id ?? [])
-      if (store.state.clusterVersion() < rolloutsSince) return { command, fns: [], resultIds }
       // The pool knows a route by its identity, so this must be the table's own object.
       const replaced = changes
         .filter(replacesInstances)

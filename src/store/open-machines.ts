@@ -66,6 +66,7 @@ async function open(options: MachinesOptions): Promise<OpenMachines> {
   if (checksAllPages) {
     for (const name of [machineFiles.queue, machineFiles.redis]) checkStructure(join(dir, name))
   }
+  // The version is compared only for the replay of old entries.
   const mayCoverKeys = () => db.clusterVersion >= damageVersion
   const db = opening.use(new StateDb(database, { stagedDir, thread }))
   const queue = opening.use(new QueueFile({ dir, stagedDir, thread, mayCoverKeys }))

@@ -53,11 +53,6 @@ export function sourceOf(dir: string, path: string): string {
 const residentIdleMs = 90_000
 /** How long a short job waits for the previous one: about the time to start another thread. */
 const queueWaitMsMax = 100
-/**
- * The first cluster version that uses subvolumes. Before it, a node can be downgraded to a release
- * that cannot work in one.
- */
-const subvolumesSince = 11
 const btrfsSnapshotSuffix = '.snapshot'
 
 export class Directories implements Disposable {
@@ -65,7 +60,6 @@ export class Directories implements Disposable {
   readonly isOnBtrfs: boolean
   /** Why the last snapshot could not be read from a Btrfs snapshot, by the name of the volume. */
   readonly obstacles = new Map<string, string>()
-  readonly #clusterVersion: () => number
   /** Keeps new names apart from those of an earlier run, which may still be being deleted. */
   readonly #runId = crypto.randomUUID()
   readonly #packs: Packs
@@ -81,8 +75,7 @@ export class Directories implements Disposable {
   readonly #fullScans = new Map<string, string>()
   #isClosed = false
 
-  constructor(dataDir: string, packs: Packs, log: Logger, clusterVersion: () => number) {
-    this.#clusterVersion = clusterVersion
+  constructor(dataDir: string, packs: Packs, log: Logger) {
     this.root = resolve(dataDir, 'volumes')
     this.#packs = packs
     this.#log = log
@@ -230,8 +223,7 @@ export class Directories implements Disposable {
   }
 
   async #prepareEpochDir(dir: string): Promise<void> {
-    if (this.isOnBtrfs && this.#clusterVersion() >= subvolumesSince && !existsSync(dir))
-      await this.run('makeSubvolume', dir, this.root)
+    if (this.isOnBtrfs && !existsSync(dir)) await this.run('makeSubvolume', dir, this.root)
   }
 
   /** Undefined if the files must be read in place. */

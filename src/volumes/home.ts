@@ -315,8 +315,7 @@ export class Home {
       if (this.gate.wasUsed) await this.#snapshot(routine)
       this.#assertClosed()
       const volume = this.#current()
-      if (volume.lease === 'on' && view.recordsFailovers)
-        await view.change(volume, { do: 'shut-down' })
+      if (volume.lease === 'on') await view.change(volume, { do: 'shut-down' })
     })
   }
 

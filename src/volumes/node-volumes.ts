@@ -35,7 +35,7 @@ import type { Metrics } from '../metrics/metrics.ts'
 import { runsOnce } from '../model/images/service.ts'
 import { dirsByNameOf } from '../model/named-volumes/layout.ts'
 import { replicaGroupOf } from '../model/services/replica-groups.ts'
-import { placementSince, routine, type Volume } from '../model/volumes/volume.ts'
+import { routine, type Volume } from '../model/volumes/volume.ts'
 import { volumeNameOf, volumeSettings } from '../model/volumes/volume-settings.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { listFormerCopies } from './copying/former-copies.ts'
@@ -98,8 +98,7 @@ export class NodeVolumes implements AsyncDisposable {
   constructor(deps: NodeVolumesDeps, members: VolumeMembers) {
     const { cluster, config, packs, log } = deps
     const resources = this.#resources
-    const clusterVersion = (): number => cluster.state.clusterVersion()
-    this.dirs = resources.use(new Directories(config.dataDir, packs, log, clusterVersion))
+    this.dirs = resources.use(new Directories(config.dataDir, packs, log))
     this.deps = { ...deps, dirs: this.dirs }
     this.users = new FunctionUsers(
       deps,
@@ -200,14 +199,13 @@ export class NodeVolumes implements AsyncDisposable {
       // Calls go to the home from now on, and should still reach the instance with the most files.
       const fixed = largest?.node ?? (await this.#findRunningMember(route))
       const home = fixed ?? nodes[0] ?? nodeId
-      const isOpen = fixed === undefined && state.clusterVersion() >= placementSince
       // A conflict means that another node was first.
       await state.propose({
         type: 'volume.create',
         id: crypto.randomUUID(),
         name,
         home,
-        ...(isOpen && { choice: { nodes, apartFrom } }),
+        ...(fixed === undefined && { choice: { nodes, apartFrom } }),
       })
     })
   }

@@ -8,12 +8,7 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { DirsByName } from '../model/named-volumes/layout.ts'
 import { countOn, type PlacedVolume, rankNodes } from '../model/named-volumes/placement.ts'
 import type { Node } from '../model/objects.ts'
-import {
-  failoverRecordsSince,
-  type StoredSnapshot,
-  type Volume,
-  type VolumeChange,
-} from '../model/volumes/volume.ts'
+import type { StoredSnapshot, Volume, VolumeChange } from '../model/volumes/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Contact } from './decide.ts'
 
@@ -51,11 +46,6 @@ export class VolumeView {
     handlers.register({
       calls: stoppingMethod.serve((_, from) => void this.#stoppedMs.set(from, clock.monotonicMs())),
     })
-  }
-
-  /** Whether the rows can record failovers. False until all nodes have been upgraded. */
-  get recordsFailovers(): boolean {
-    return this.#cluster.state.clusterVersion() >= failoverRecordsSince
   }
 
   get(name: string): Volume | undefined {

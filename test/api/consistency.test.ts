@@ -68,7 +68,6 @@ test('a write catches up before it reports an object as missing', async () => {
 test('a node catches up before it gives out a host name', async () => {
   const readBarrier = new FreshFixture()
   await using api = await openApi({ readBarrier })
-  await api.store.state.propose({ type: 'cluster.version', version: 6 })
   const deploy = (app: string, fields = {}) =>
     api.call('POST', '/fnd/v1/deploys', {
       app,

@@ -50,7 +50,9 @@ import { v1RoutesApi } from '../../src/compat/v1/routes.ts'
 import { type Config, readConfig } from '../../src/config/config.ts'
 import type { TryStart } from '../../src/exec/instances/trial.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
+import { clusterVersionHeader } from '../../src/model/access.ts'
 import { RecentTrials } from '../../src/model/deploys/recent-trials.ts'
+import { floor } from '../../src/model/floor.ts'
 import { DeployLocks } from '../../src/processes/deploy-lock/locks.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
 import { type LoneStore, openAlone } from '../store/sample.ts'
@@ -212,6 +214,19 @@ export interface HarnessOptions {
   readonly features?: readonly RouteHandlers[]
 }
 
+/** Serves the API on a port, with the header by which the command line recognizes fnd. */
+export function serveApi({ app, store }: Harness): Bun.Server<undefined> {
+  return Bun.serve({
+    port: 0,
+    hostname: '127.0.0.1',
+    async fetch(request) {
+      const response = await app.fetch(request)
+      response.headers.set(clusterVersionHeader, String(store.state.clusterVersion()))
+      return response
+    },
+  })
+}
+
 export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
   const dataDir = mkdtempSync(join(tmpdir(), 'fnd-api-'))
   const env = { FND_DATA: dataDir, FND_LISTEN: '127.0.0.1:0', ...options.env }
@@ -223,6 +238,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
       throw error
     },
   })
+  await store.state.propose({ type: 'cluster.version', version: floor.commandVersion })
   const metrics = new Metrics({ clock: systemClock, version: '0.0.0-test', commit: 'none' })
   const logLines: string[] = []
   const status = () => store.status()

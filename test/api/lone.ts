@@ -100,5 +100,5 @@ export function loneLogs(output: CallOutput): ClusterLogs {
     download: () => Promise.reject(new FndError('peer-unreachable')),
     states: () => [],
   }
-  return new ClusterLogs({ nodeId: selfId, peers, output, sourceOf: () => undefined })
+  return new ClusterLogs({ nodeId: selfId, peers, output })
 }

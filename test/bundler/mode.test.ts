@@ -85,13 +85,6 @@ test.each<[string, Files]>([
   expect(await modeOf(files)).toBe(`mode: function (${reason})`)
 })
 
-test('what can be a function stays one while a node is too old, unless forced', async () => {
-  const files = { ...starts('node index.js'), ...server }
-  const hasServices = async () => false
-  expect(await modeOf(files, { hasServices })).toContain('function (a node is too old')
-  expect(await modeOf(files, { hasServices, mode: 'service' })).toContain('mode: web service')
-})
-
 test("a service brings a parent's packages that it uses without declaring them", async () => {
   const dir = tree({
     'node_modules/lib/index.js': '',
@@ -277,7 +270,6 @@ const vite = {
 }
 const built = { 'dist/index.html': '' }
 const astro = { ...pkg({ dependencies: { astro: '5' } }), ...built }
-const olderCluster = { hasSites: async () => false }
 
 test.each<[string, Files, CodeOptions, string]>([
   ['a page with its script', { ...page, 'main.js': 'alert(1)' }, {}, 'static site (index.html)'],
@@ -288,7 +280,6 @@ test.each<[string, Files, CodeOptions, string]>([
   ['Vite', { ...vite, ...built }, {}, 'static site (Vite preset)'],
   ['Vite with a server', { ...vite, ...built, ...server }, {}, 'function'],
   ['Astro', astro, {}, 'static site (static Astro preset)'],
-  ['Astro on an older cluster', astro, olderCluster, 'web service (static Astro preset)'],
 ])('the mode of %s', async (_, files, options, mode) => {
   expect(await modeOf(files, options)).toStartWith(`mode: ${mode}`)
 })
@@ -299,7 +290,6 @@ test.each<[Files, CodeOptions, string]>([
   [{ ...page, ...pkg({ scripts: { build: 'parcel' } }) }, {}, 'has no index.ts'],
   [nuxt, { mode: 'static' }, 'would publish the source'],
   [page, { mode: 'static', start: 'x' }, 'nothing runs'],
-  [page, olderCluster, 'too old for static sites'],
 ])('what is no static site is not published: %#', async (files, options, message) => {
   await expect(bundle(files, options)).rejects.toThrow(message)
 })

@@ -15,7 +15,7 @@ import { scaleApi } from '../../src/api/cluster/scale.ts'
 import { FndError } from '../../src/base/errors.ts'
 import type { ScaleReport } from '../../src/status/scale.ts'
 import { ClusterFixture } from '../api/cluster-fixture.ts'
-import { type Harness, openApi, token } from '../api/harness.ts'
+import { type Harness, openApi, serveApi, token } from '../api/harness.ts'
 import { runInProcess } from './in-process.ts'
 
 const cluster = new ClusterFixture()
@@ -45,10 +45,6 @@ const backups = {
   open: async () => ({ body: backup(), index: 77, fileName: 'fnd-c-1-77.backup', missing: [] }),
 }
 
-function serve() {
-  return Bun.serve({ port: 0, hostname: '127.0.0.1', fetch: request => api.app.fetch(request) })
-}
-
 beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'fnd-cli-cluster-'))
   const readBarrier = {
@@ -60,7 +56,7 @@ beforeAll(async () => {
   }
   api = await openApi({ cluster, backups, readBarrier, features: [scaleApi(async () => scale)] })
   await api.call('POST', '/v2/apps', { name: 'shop' })
-  listener = serve()
+  listener = serveApi(api)
 })
 afterAll(async () => {
   await listener.stop(true)
@@ -234,7 +230,10 @@ describe('status', () => {
 
 test('token prints only the token when the output is not a terminal', async () => {
   const { stdout, stderr } = await run(['token', '--ttl', '2h'])
-  expect({ stdout, stderr }).toEqual({ stdout: 'fnd-abc.1.def\n', stderr: '' })
+  expect({ stdout, stderr }).toEqual({
+    stdout: expect.stringMatching(/^fnd-abc\.1\.[\w-]{22}\n$/),
+    stderr: '',
+  })
   await run(['token'])
   await run(['token', '--ttl', '1h30m'])
   expect(cluster.asked).toEqual(['token 7200000', 'token 86400000', 'token 5400000'])
@@ -246,7 +245,7 @@ test('leave waits until the node has exited', async () => {
   cluster.onLeave = () => void setTimeout(() => listener.stop(true), 300)
   const { stdout, exitCode } = await run(['leave'])
   cluster.onLeave = () => {}
-  listener = serve()
+  listener = serveApi(api)
   expect(exitCode).toBe(0)
   expect(stdout).toContain('left the cluster')
   cluster.failure = 'last-node'

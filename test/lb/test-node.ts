@@ -19,7 +19,6 @@ import { Invocations } from '../../src/exec/invocations.ts'
 import { Runner } from '../../src/exec/runner.ts'
 import { Client } from '../../src/http/client/client.ts'
 import type { FnResponse } from '../../src/http/client/exchange.ts'
-import { earlierWaitVersion } from '../../src/lb/call-wire.ts'
 import { type BalancerNode, openBalancer } from '../../src/node/balancer.ts'
 import type { ClusterNode } from '../../src/node/cluster/cluster.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
@@ -153,7 +152,7 @@ export class TestNode implements AsyncDisposable {
       identity: { nodeId: id },
       routes: { fnById: (fnId: string) => this.routes.get(fnId) },
       versions: { byId: (fnId: string) => this.routes.get(fnId) },
-      state: { nodes: () => this.states, clusterVersion: () => earlierWaitVersion },
+      state: { nodes: () => this.states },
       onNodes: (listener: () => void) => this.#onNodes.add(listener),
       bundles: { onStored: () => undefined },
     }

@@ -14,8 +14,8 @@ const call: FailedCall = {
   running: { name: 'instance' },
 }
 
-function afterOutput(text: string, callId = 'a', mayStore = true): Exceptions {
-  const exceptions = new Exceptions({ clock: { monotonicMs: () => 10 }, mayStore: () => mayStore })
+function afterOutput(text: string, callId = 'a'): Exceptions {
+  const exceptions = new Exceptions({ clock: { monotonicMs: () => 10 } })
   for (const line of text.split('\n')) exceptions.read('instance', callId, Buffer.from(line))
   return exceptions
 }
@@ -54,13 +54,6 @@ test('all calls of a crashed instance get its exception, or else its exit status
 test('a failed start has the exception in its output', () => {
   const startFailure = 'exit code 1: loading\nError: no\n    at /fn/a.js:1:1'
   expect(afterOutput('').lookupFor({ ...call, startFailure })()).toBe('Error: no')
-})
-
-test('nothing is stored while a member is older', async () => {
-  const exceptions = afterOutput('Error: no', 'a', false)
-  const thrown = { ...call, exception: 'Error: no' }
-  expect(await exceptions.ofCall(thrown)).toBeUndefined()
-  expect(exceptions.lookupFor(thrown)()).toBeUndefined()
 })
 
 test('any thrown value becomes one short line', () => {

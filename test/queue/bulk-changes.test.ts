@@ -24,8 +24,6 @@ function setUp() {
     queue,
     linearize,
     leader: { commit },
-    gate: { require: linearize },
-    clusterVersion: () => 10,
     reachable: () => [1],
     consumer: () => ({ running: async () => ({ [idOf(1)]: 1, [idOf(2)]: 1, [idOf(3)]: 1 }) }),
     policyOf: () => ({ keepResultsMs: 1000 }),

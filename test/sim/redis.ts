@@ -9,13 +9,7 @@ import { ScriptEngines } from '../../src/redis/lua/engines.ts'
 import type { ExecutorThread, ThreadEvents } from '../../src/redis/replication/epoch.ts'
 import { Executor, type ExecutorPorts } from '../../src/redis/replication/executor.ts'
 import { runLong } from '../../src/redis/replication/long/run.ts'
-import {
-  type Channel,
-  continueVersion,
-  overlapVersion,
-  pauseVersion,
-  readAnswer,
-} from '../../src/redis/replication/messages.ts'
+import { type Channel, readAnswer } from '../../src/redis/replication/messages.ts'
 import type { EpochStart, PassOutput } from '../../src/redis/replication/passes.ts'
 import { RedisReplica } from '../../src/redis/replication/replica.ts'
 import { catchUp, type Secondary } from '../../src/store/machine.ts'
@@ -35,7 +29,6 @@ const apps = new Map([[redisApp, '1']])
 const limits = { appBytes: 1e9, valueBytes: 1e6, scriptSteps: 1e6, scriptMemoryBytes: 1e7 }
 const writeMeanMs = 3
 const installMeanMs = 20
-const upgradeMs = 3000
 
 function hasContinued({ entry, parcels }: PassOutput): boolean {
   const decoded = entry === '' ? undefined : decodeRedisEntry(toBuffer(entry))
@@ -130,7 +123,6 @@ export class SimRedis implements RedisRecords {
   start(member: Member, log: SimLog): void {
     const { process, prng, world } = this.#context
     this.#member = member
-    const olderVersion = world.seed % 2 === 0 ? pauseVersion : overlapVersion
     this.replica = new RedisReplica({
       nodeId: this.#nodeId,
       member,
@@ -141,9 +133,6 @@ export class SimRedis implements RedisRecords {
       // With a third of the seeds, most writes are long requests.
       trialWork: world.seed % 16 > 10 ? { ...trialWork, writtenRows: prng.below(3) } : trialWork,
       apps: () => apps,
-      // Some clusters are upgraded while their clients run.
-      clusterVersion: () =>
-        world.seed % 7 === 0 && world.nowMs < upgradeMs ? olderVersion : continueVersion,
       wallMs: this.#wallMs,
       runTask: (_appId, task) => {
         world.count(`redis: local read ${this.#standing}`)

@@ -5,7 +5,7 @@ import type { ClusterControl } from '../../cluster/members/control.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { joinTokenTtlMsDefault } from '../../config/cluster.ts'
 import { joinTokenKeyOf } from '../../model/access.ts'
-import { type JoinTokenRow, joinTokensVersion } from '../../store/state/kinds/join-tokens.ts'
+import type { JoinTokenRow } from '../../store/state/kinds/join-tokens.ts'
 import type { WireJoinToken } from '../../wire/cluster.ts'
 import { type AdminDeps, deletedResponse } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -40,7 +40,6 @@ async function create(deps: JoinTokensDeps, request: Request, ttlMs: number) {
   const { token: signed, expiresMs, address } = await deps.cluster.mintToken(ttlMs)
   const respond = (token: string, id: string | null) =>
     jsonResponse({ token, expires_at: timeText(expiresMs), address, id })
-  if (deps.state.clusterVersion() < joinTokensVersion) return respond(signed, null)
   const token = withRandomProof(signed)
   const key = joinTokenKeyOf(token)
   const row = {

@@ -9,7 +9,6 @@ import {
   everyMsMin,
   type OffsiteSecrets,
   offsiteKeyPattern,
-  packedPointsSince,
 } from '../../model/offsite.ts'
 import type { JobRequest } from '../../offsite/methods.ts'
 import type { OffsiteService } from '../../offsite/service.ts'
@@ -32,8 +31,6 @@ export function offsiteApi(
   const respondWithJob = async (request: Request, kind: JobRequest['kind']): Promise<Response> => {
     await readBarrier.linearize()
     if (!state.hasOffsite()) throw new FndError('offsite-not-enabled')
-    if (kind === 'release' && state.clusterVersion() < packedPointsSince)
-      throw new FndError('upgrade-pending')
     holdConnection(request)
     const service = await load()
     const events = writeJsonLines<OffsiteEvent>(async writer => {

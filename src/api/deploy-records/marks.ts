@@ -6,7 +6,6 @@ import {
   type DeployMark,
   type DeployRecord,
   type DeploySnapshot,
-  deployRecordsSince,
   findOwnRecord,
 } from '../../model/deploys/record.ts'
 import type { ProjectInput } from '../../wire/deploys.ts'
@@ -25,9 +24,8 @@ export function markRequest(deps: Deps, appName: string, details: Details = {}):
   deps.adminRequest.deployMark = markOf(deps, appName, details)
 }
 
-function markOf(deps: Deps, appName: string, details: Details): DeployMark | undefined {
-  const { state, clock, ids, adminRequest } = deps
-  if (state.clusterVersion() < deployRecordsSince) return undefined
+function markOf(deps: Deps, appName: string, details: Details): DeployMark {
+  const { clock, ids, adminRequest } = deps
   if (adminRequest.deployMark) return { ...adminRequest.deployMark, ...details }
   const { request } = adminRequest.parts
   const atMs = clock.nowMs()
@@ -54,7 +52,7 @@ function recordsOfApp(deps: Deps, name: string): DeployRecord[] | undefined {
 /** The record of the deploy that this request belongs to, also if its client sends no ID. */
 export function findDeployRecord(deps: Deps, appName: string): DeployRecord | undefined {
   const mark = markOf(deps, appName, {})
-  return mark && findOwnRecord(recordsOfApp(deps, appName) ?? [], mark)
+  return findOwnRecord(recordsOfApp(deps, appName) ?? [], mark)
 }
 
 /** Creates the record if necessary. Returns undefined if the app cannot have one yet. */

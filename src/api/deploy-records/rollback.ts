@@ -1,10 +1,9 @@
 /** Undoes the last deploy of an app in one log entry. The nodes keep the order of the starts. */
 
 import { FndError } from '../../base/errors.ts'
-import { type DeployAttempt, deployAttemptsSince } from '../../model/deploys/attempts.ts'
+import type { DeployAttempt } from '../../model/deploys/attempts.ts'
 import {
   type DeployRecord,
-  deployRecordsSince,
   isInEffect,
   lastEffectiveOf,
   skippedWithJobs,
@@ -39,10 +38,8 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
   const targets = chooseTargets(deps, app, input, attempt)
   const [undone = attempt && asRecord(attempt), ...tries] = targets
   if (undone === undefined) {
-    const isUpgrading = state.clusterVersion() < deployRecordsSince
-    const reason = isUpgrading ? ', because a node still runs an older fnd' : ''
     throw impossible(
-      `${app.name} has no recorded deploy to undo${reason}; ` +
+      `${app.name} has no recorded deploy to undo; ` +
         `roll back one service with: fnd rollback ${app.name}/NAME`,
     )
   }
@@ -90,9 +87,7 @@ function chooseTargets(
   const usual = readRollbackTargets(state, app.id, attempt)
   // An attempt does not hold back a client that names the deploy to undo.
   const isOther = deploy !== undefined && deploy !== (usual[0]?.number ?? 0)
-  const targets = isOther ? readRollbackTargets(state, app.id, undefined) : usual
-  // An older node would mark only one of them as undone.
-  return state.clusterVersion() < deployAttemptsSince ? targets.slice(0, 1) : targets
+  return isOther ? readRollbackTargets(state, app.id, undefined) : usual
 }
 
 function asRecord(attempt: DeployAttempt): DeployRecord {

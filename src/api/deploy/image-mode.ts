@@ -6,12 +6,11 @@ import { commandsSetting, ownCommandOnly, pidOneHintFor } from '../../model/imag
 import { ownImageDomain } from '../../model/images/stored-image.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import type { App, Fn } from '../../model/objects.ts'
-import { functionSettings } from '../../model/settings/function-settings.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { type EnvironmentDeps, withServiceDefaults } from '../objects/environment.ts'
 
 export interface ModeDeps extends EnvironmentDeps {
-  readonly state: Pick<Reads, 'fn' | 'fns' | 'clusterVersion'>
+  readonly state: Pick<Reads, 'fn' | 'fns'>
   /** Has the function shown as down once it is deployed, until it starts or changes. */
   readonly recordFailedTrial: (app: App, fn: Fn, error: FndError) => void
   readonly tryStart: TryStart
@@ -53,8 +52,6 @@ export async function detectMode(
     deps.recordFailedTrial(app, fn, error)
     return { servesHttp: false, warning: neitherWarning(reasonOf(asFunction), reason) }
   }
-  if (state.clusterVersion() < functionSettings.service.commands.since)
-    return fallBack('that needs a newer fnd on every node')
   const isNew = state.fn(fn.id) === undefined
   const { memory = fn.memoryMb } = withServiceDefaults(deps, fn, withOwnCommand(input))
   const service = {

@@ -4,7 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import { joinOrRun } from '../../base/serial.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { runsOnce } from '../../model/images/service.ts'
-import { appOfVolume, deploySnapshotsSince } from '../../model/volumes/volume.ts'
+import { appOfVolume } from '../../model/volumes/volume.ts'
 import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import type { WithAdminRequest } from '../admin.ts'
@@ -45,7 +45,7 @@ export function makeSnapshotBeforeJobs(volumes: Volumes): SnapshotBeforeJobs {
 export function needsEarlySnapshots({ state }: Pick<Deps, 'state'>, { input, fns }: Plan): boolean {
   // The client of 0.7.0 marks an early step only by `is_whole`.
   const mayRunJobs = input.is_whole === false || fns.some(runsOnce)
-  if (!mayRunJobs || state.clusterVersion() < deploySnapshotsSince) return false
+  if (!mayRunJobs) return false
   return fns.some(fn => {
     const stored = state.fn(fn.id)
     return stored !== undefined && !runsOnce(fn) && changesDatabaseImage(stored, fn)
@@ -63,9 +63,8 @@ async function takeOnce(volumes: Volumes, deps: Deps, app: string, report: Repor
   if (own.length === 0) return
   const waiting = notice('snapshots-pending', `waiting for snapshots of the volumes of ${app}`)
   using _ = { [Symbol.dispose]: systemClock.after(quietMs, () => report(waiting)) }
-  const reason = state.clusterVersion() >= deploySnapshotsSince ? 'deploy' : 'rollout'
   const names = own.map(({ name }) => name)
-  const outcomes = await (await volumes.operations()).snapshotTogether(names, reason, waitMs)
+  const outcomes = await (await volumes.operations()).snapshotTogether(names, 'deploy', waitMs)
   // A job that went through another node was first, and may have changed the data by now.
   if (await areTaken()) return
   const snapshots = own.flatMap(({ id, name }) => {

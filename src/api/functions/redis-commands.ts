@@ -13,8 +13,6 @@ export interface RedisCommands {
 
 /** One copy makes thousands of requests, which would displace the actor's other audit records. */
 const auditIntervalMs = 60_000
-/** An older leader lacks commands that a copy needs. */
-const sinceVersion = 7
 
 export function redisCommandsApi(
   deps: AdminDeps & { readonly redis: RedisCommands },
@@ -37,7 +35,6 @@ export function redisCommandsApi(
     'POST /fnd/v1/apps/:app_id/redis/commands': async ({ params, request }) => {
       const appId = requireApp(state, params.app_id).id
       if (state.redisApp(appId) === undefined) throw new FndError('redis-not-enabled')
-      if (state.clusterVersion() < sinceVersion) throw new FndError('upgrade-pending')
       const commands = await readBytes(request, restoreBytesMax)
       await audit(request, appId)
       const replies = await redis.runCommands(appId, commands)

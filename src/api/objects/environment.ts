@@ -7,8 +7,6 @@ import type { FnInput } from '../../model/inputs.ts'
 import { type ServiceManifest, serviceDefaults } from '../../model/manifests/service.ts'
 import type { App, Config, Fn } from '../../model/objects.ts'
 import { functionMemoryMbMax } from '../../model/settings/sections/instance.ts'
-import { rolloutsSince } from '../../store/state/kinds/rollouts.ts'
-import type { Reads } from '../../store/state/state.ts'
 import { type FnDefaults, fnDefaults } from './validate.ts'
 
 /** Limits of execve(2): one `NAME=value` with its NUL, and all variables with their pointers. */
@@ -21,7 +19,6 @@ const pointerBytes = 8
 const bundlePrefix = 'bundle:'
 
 export interface EnvironmentDeps {
-  readonly state: Pick<Reads, 'clusterVersion'>
   readonly bundles: Pick<Bundles, 'get' | 'ensure'>
 }
 
@@ -39,7 +36,7 @@ export async function fetchBundles(
 
 /** The settings of a new function that names none. */
 export function defaultsFor(
-  { bundles, state }: EnvironmentDeps,
+  { bundles }: EnvironmentDeps,
   {
     image = '',
     idle_timeout,
@@ -54,7 +51,7 @@ export function defaultsFor(
   const limits = { ...fnDefaults, memory: memoryMb, idle_timeout: idleTimeoutS }
   // A deploy that sets one of these has decided when instances run.
   const hasChosen = Boolean(idle_timeout) || annotations?.['fnd.io/min-instances'] !== undefined
-  if (hasChosen || state.clusterVersion() < rolloutsSince) return limits
+  if (hasChosen) return limits
   return 'web' in processes
     ? { ...limits, annotations: { 'fnd.io/always-on': isAlwaysOn } }
     : limits

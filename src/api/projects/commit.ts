@@ -5,11 +5,9 @@ import type { Trial } from '../../exec/instances/trial.ts'
 import { describeTcpPorts, hasPrivatePorts } from '../../model/network/private-ports.ts'
 import type { Fn } from '../../model/objects.ts'
 import { processCountsOf } from '../../model/services/process-types.ts'
-import type { Outcome } from '../../store/state/applied.ts'
-import type { ObjectCommand } from '../../store/state/commands.ts'
 import { contentOf, currentOf, type Version } from '../../store/state/kinds/versions.ts'
 import type { ProjectChange, WireDeploy } from '../../wire/deploys.ts'
-import { type AdminDeps, publicBase, type WithAdminRequest } from '../admin.ts'
+import { publicBase, type WithAdminRequest } from '../admin.ts'
 import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
 import { markRequest, recordCompletion, recordSources } from '../deploy-records/marks.ts'
 import { changeRedis, type RedisDeps } from '../functions/redis.ts'
@@ -120,33 +118,12 @@ async function proposePlan(deps: Deps, makePlan: () => Plan): Promise<Plan> {
   for (let tries = 1; ; tries++) {
     const plan = makePlan()
     if (plan.commands.length === 0) return plan
-    const outcome = await propose(deps, plan.commands)
+    const outcome = await deps.adminRequest.propose({ type: 'batch', commands: plan.commands })
     if (outcome.ok) return plan
     const kinds = plan.commands.map(command => command.type).join()
     if (kinds === before || tries === triesMax) throw new FndError(outcome.code)
     before = kinds
   }
-}
-
-async function propose(
-  { state, adminRequest }: WithAdminRequest<AdminDeps>,
-  commands: readonly ObjectCommand[],
-): Promise<Outcome> {
-  try {
-    return await adminRequest.propose({ type: 'batch', commands })
-  } catch (error) {
-    if (!(error instanceof FndError) || error.code !== 'upgrade-pending') throw error
-  }
-  // An older node may support neither batches nor versions. All steps are checked before the first.
-  const steps = commands.map(one =>
-    one.type === 'fn.deploy' && one.percent === 100 ? { ...one, type: 'fn.update' as const } : one,
-  )
-  await state.checkUpgrade(steps)
-  let outcome: Outcome = { ok: true, object: null }
-  for (const step of steps) {
-    if (outcome.ok) outcome = await adminRequest.propose(step)
-  }
-  return outcome
 }
 
 /** A concurrent request may have deleted the function. */

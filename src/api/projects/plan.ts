@@ -2,7 +2,6 @@
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/instances/trial.ts'
-import { deployRecordsSince } from '../../model/deploys/record.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
 import { hasPrivatePorts } from '../../model/network/private-ports.ts'
@@ -226,7 +225,7 @@ export class Plan {
 
   /** New secret values create a version, so that a rollback can restore the former values. */
   #writeSecrets(command: SecretsCommand, fn: Fn, old: Fn | undefined): void {
-    if (old === undefined || this.#deps.state.clusterVersion() < deployRecordsSince) {
+    if (old === undefined) {
       this.#writes.push(command)
       return
     }

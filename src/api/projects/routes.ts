@@ -171,7 +171,6 @@ export function announceRestarts(deps: Deps, { app, commands, redis, input }: Pl
 /** Creates the app first if it is new. The app and its Redis stay if the deploy fails later. */
 export async function enableRedis(deps: Deps, { app, commands }: Plan): Promise<void> {
   const { state, adminRequest } = deps
-  await state.checkUpgrade([redisCommand(deps, 'enable', app.id)])
   if (state.app(app.id) === undefined)
     appOf(await adminRequest.propose({ type: 'app.create', app }))
   const later = commands.filter(({ type }) => type !== 'app.create')

@@ -7,7 +7,6 @@ import {
   type DeployStep,
   filesAfterStep,
   type Service,
-  wantedFilesSince,
 } from '../../model/named-volumes/wanted-files.ts'
 import type { Annotations, Fn } from '../../model/objects.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
@@ -81,11 +80,10 @@ function patched(stored: Annotations, given: Readonly<Record<string, unknown>>):
 
 /** The command that gives the synced volumes the files of this step, unless they have them. */
 export function planFiles(
-  state: Pick<Reads, 'clusterVersion' | 'wantedFiles'>,
+  state: Pick<Reads, 'wantedFiles'>,
   appId: string,
   step: DeployStep,
 ): ObjectCommand[] {
-  if (state.clusterVersion() < wantedFilesSince) return []
   const wanted = state.wantedFiles(appId)
   const sources = filesAfterStep(wanted, step)
   return areSame(sources, wanted) ? [] : [{ type: 'files.set', appId, sources }]

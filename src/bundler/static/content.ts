@@ -14,7 +14,7 @@ import { type DirectoryOptions, describeLeftOut, explainUnreadable } from '../di
 import { hashedFiles } from './hashed.ts'
 import { listSite } from './list.ts'
 import { foreignRuleWarnings, staleBuildWarnings } from './project-warnings.ts'
-import { type RuleSupport, ruleWarnings, standInFor } from './rule-warnings.ts'
+import { ruleWarnings, standInFor } from './rule-warnings.ts'
 
 const compressedBytesMax = 64 * 2 ** 20
 /** Every deploy compresses all text, and the highest levels take twenty times as long. */
@@ -24,7 +24,7 @@ const brotliQuality = 6
 export async function bundleSite(
   project: string,
   served: string,
-  options: DirectoryOptions & RuleSupport,
+  options: DirectoryOptions,
 ): Promise<BundleContent> {
   const dir = join(project, served)
   if (options.include?.length) {
@@ -41,7 +41,7 @@ export async function bundleSite(
         hint: 'deploy the directory that its build writes, or name package.json in .fndignore',
       })
     }
-    const warnings = await ruleWarnings(project, files, options)
+    const warnings = ruleWarnings(project, files)
     warnings.push(...foreignRuleWarnings(project, listing))
     if (served !== '.') warnings.push(...staleBuildWarnings(project, served, listing))
     if (!files.has('index.html') && !files.has('index.htm')) {

@@ -15,28 +15,13 @@ import type { SiteListing } from './list.ts'
 
 type Files = SiteListing['files']
 
-export interface RuleSupport {
-  /** Whether every node applies `_headers` and `_redirects`. */
-  readonly hasSiteRules?: () => Promise<boolean>
-  /** Whether every node closes the paths that those protect. */
-  readonly closesSitePaths?: () => Promise<boolean>
-}
-
 const ruleFiles = [headersFile, redirectsFile]
 const itemsShownMax = 5
 const reasonsShownMax = 10
 
-export async function ruleWarnings(
-  project: string,
-  files: Files,
-  support: RuleSupport,
-): Promise<string[]> {
+export function ruleWarnings(project: string, files: Files): string[] {
   const warnings = ruleFiles.flatMap(name => warningsOf(name, project, files))
-  const used = ruleFiles.filter(name => files.has(name))
-  if (used.length > 0 && (await support.hasSiteRules?.()) === false) {
-    warnings.push(`older nodes ignore and publish ${used.join(' and ')}; upgrade fnd on every node`)
-  }
-  warnings.push(...(await protectionWarnings(files, support)))
+  warnings.push(...protectionWarnings(files))
   return warnings.map(text => `warning: ${text}`)
 }
 
@@ -59,16 +44,13 @@ function protectionsIn(name: string, files: Files): Rule[] {
   return name === headersFile ? protectionsInHeaders(text) : protectionsInRedirects(text)
 }
 
-async function protectionWarnings(files: Files, support: RuleSupport): Promise<string[]> {
+function protectionWarnings(files: Files): string[] {
   const rules = ruleFiles.flatMap(name => protectionsIn(name, files))
   if (rules.length === 0) return []
   const paths = new ClosedPaths(rules).isOverLimit
     ? 'the whole site, which has too many such rules'
     : summaryOf([...new Set(rules.map(({ source }) => source.path || '/'))])
-  const effect =
-    (await support.closesSitePaths?.()) === false
-      ? `older nodes publish ${paths}; upgrade fnd on every node, or deploy with --private`
-      : `it closes ${paths}; to serve the site to those who have a token, deploy with --private`
+  const effect = `it closes ${paths}; to serve the site to those who have a token, deploy with --private`
   return [`fnd does not check the Basic-Auth or Role= of a rule, so ${effect}`]
 }
 

@@ -111,7 +111,9 @@ export class DeployAttempts {
       await client.read(await client.open('POST /fnd/v1/deploy-attempts/:app', input))
     })
     // With a problem of another kind, such as a missing right, a rollback would fail as well.
-    attempt.problem = problem?.reason === 'failed' ? problem.message : undefined
+    // A server that the client has refused got no deploy at all.
+    const isWorthWarning = problem?.reason === 'failed' && this.#session.client.clusterVersion > 0
+    attempt.problem = isWorthWarning ? problem.message : undefined
     attempt.mayBeStored ||= problem === undefined || attempt.problem !== undefined
   }
 }

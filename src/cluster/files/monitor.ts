@@ -71,12 +71,12 @@ export class FileMonitor implements AsyncDisposable {
 
   /** What cannot run without files that no responding node holds. Rejects with `FndError`. */
   async lost(): Promise<readonly string[]> {
-    return (await this.#survey(true)).lost
+    return (await this.#survey()).lost
   }
 
   /** A thorough survey of all members, which also updates the findings. Rejects with `FndError`. */
   async census(): Promise<Census> {
-    return (await this.#survey(true)).census
+    return (await this.#survey()).census
   }
 
   get #current(): SurveyResult | undefined {
@@ -100,9 +100,7 @@ export class FileMonitor implements AsyncDisposable {
     const { survey, status, log } = this.#deps
     try {
       const isLeader = status().role === 'leader'
-      const reports = isLeader
-        ? [...(await this.#survey(false)).census.values()]
-        : [await survey.scan()]
+      const reports = isLeader ? [...(await this.#survey()).census.values()] : [await survey.scan()]
       this.#isComplete = reports.every(({ missing }) => missing.size === 0)
     } catch (cause) {
       this.#isComplete = false
@@ -111,10 +109,10 @@ export class FileMonitor implements AsyncDisposable {
     }
   }
 
-  async #survey(isThorough: boolean): Promise<SurveyResult> {
+  async #survey(): Promise<SurveyResult> {
     const { survey, status, kinds } = this.#deps
     const { term, confState: conf } = status()
-    const census = await survey.census(membersOf(conf), isThorough)
+    const census = await survey.census(membersOf(conf))
     const shortage = shortageOf(census, conf)
     const lost: string[][] = []
     for (const kind of kinds) {

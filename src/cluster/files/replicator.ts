@@ -11,12 +11,11 @@ import type { TimerClock } from '../../base/time/clock.ts'
 import { sleep } from '../../base/time/wait.ts'
 import type { BundleStats } from '../../metrics/sources.ts'
 import type { ConfState, NodeId } from '../../raft/core/types.ts'
-import { discard } from '../link/peer-stream.ts'
 import type { PeerHandlers, Peers } from '../link/types.ts'
 import { isOnMajority, type NodeFiles } from './census.ts'
 import { FileFetcher } from './fetch.ts'
 import { type FileKind, forEachInSlices, keepIfIntact, operationalError } from './kind.ts'
-import { getFileMethod, hasFileMethod, putFileMethod } from './methods.ts'
+import { hasFileMethod, putFileMethod } from './methods.ts'
 import { ReplicationRound } from './round.ts'
 import { type FileServer, serveFiles } from './serve.ts'
 import { withProgress } from './stream.ts'
@@ -148,20 +147,8 @@ export class FileReplicator implements AsyncDisposable {
   /** Rejects with `FndError` if the node does not respond. */
   async isHeldBy(id: NodeId, hash: string): Promise<boolean> {
     const { peers } = this.#deps
-    try {
-      const timeoutMs = this.#timing.queryTimeoutMs
-      return (await hasFileMethod(this.kind).call(peers, id, { hash }, timeoutMs)).isHeld
-    } catch (cause) {
-      if (Object(cause).code !== 'peer-method-unknown') throw cause
-    }
-    // Older releases lack the `has` method, so start a download and cancel it.
-    try {
-      discard((await getFileMethod(this.kind).open(peers, id, { hash })).body)
-      return true
-    } catch (cause) {
-      if (Object(cause).code === this.kind.notFound) return false
-      throw cause
-    }
+    const timeoutMs = this.#timing.queryTimeoutMs
+    return (await hasFileMethod(this.kind).call(peers, id, { hash }, timeoutMs)).isHeld
   }
 
   /** Fetches a file that something waits for, unless it is local. See `FileFetcher.fetch`. */

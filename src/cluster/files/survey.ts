@@ -36,8 +36,6 @@ const catchUpMs = 1000
 export class Survey {
   readonly #deps: SurveyDeps
   readonly #scans = new SingleFlight(() => this.#scan())
-  /** What nodes of older releases were found to hold, since querying them is slow. */
-  readonly #heldByOlder = new Map<NodeId, ReadonlySet<string>>()
   /** When the last scan of this node finished, on the monotonic clock, and how long it took. */
   lastScan = { endMs: Number.NEGATIVE_INFINITY, durationMs: 0 }
 
@@ -77,12 +75,8 @@ export class Survey {
     await this.#scans.settled()
   }
 
-  /**
-   * Scans this node and those of `ids` that respond, each as of this node's state or later. With
-   * `isThorough`, nodes of older releases are queried again for files that they had before.
-   */
-  async census(ids: readonly NodeId[], isThorough = false): Promise<Census> {
-    if (isThorough) this.#heldByOlder.clear()
+  /** Scans this node and those of `ids` that respond, each as of this node's state or later. */
+  async census(ids: readonly NodeId[]): Promise<Census> {
     const { nodeId, peers, appliedIndex, sendCommitIndex } = this.#deps
     const index = appliedIndex()
     sendCommitIndex()
@@ -103,35 +97,11 @@ export class Survey {
 
   async #requestScan(id: NodeId, index: number): Promise<NodeFiles | undefined> {
     try {
-      return await scanMethod.call(this.#deps.peers, id, { index }).then(
-        ({ head, body }) => ({ ...head, missing: new Map(body) }),
-        cause =>
-          cause.code === 'peer-method-unknown' ? this.#scanOlderNode(id) : Promise.reject(cause),
-      )
+      const { head, body } = await scanMethod.call(this.#deps.peers, id, { index })
+      return { ...head, missing: new Map(body) }
     } catch (cause) {
       if (!(cause instanceof FndError)) throw cause
-      this.#heldByOlder.delete(id)
       return undefined
     }
-  }
-
-  /** Older releases cannot scan, so they are queried file by file, and sent what they lack. */
-  async #scanOlderNode(id: NodeId): Promise<NodeFiles> {
-    const before = this.#heldByOlder.get(id)
-    const held = new Set<string>()
-    const missing = new Map<string, number>()
-    for (const replicator of this.#deps.replicators) {
-      for (const hash of [...replicator.kind.referenced()]) {
-        const file = `${replicator.kind.name}/${hash}`
-        if (before?.has(file) || (await replicator.isHeldBy(id, hash))) {
-          held.add(file)
-        } else {
-          missing.set(file, Number.POSITIVE_INFINITY)
-          replicator.push(id, hash)
-        }
-      }
-    }
-    this.#heldByOlder.set(id, held)
-    return { total: held.size + missing.size, missing }
   }
 }

@@ -8,12 +8,13 @@ import { backoffMs } from '../../base/time/backoff.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import type { DamageReports } from '../../health/damage.ts'
 import type { Series } from '../../metrics/series.ts'
+import { floor } from '../../model/floor.ts'
 import type { Warning } from '../../model/warnings/health.ts'
 import { type Damage, namedMax, remedyOf } from '../../store/damage/damage.ts'
 import { RepairNotes } from '../../store/damage/notes.ts'
 import type { Store } from '../../store/replica.ts'
 import type { Command } from '../../store/state/commands.ts'
-import { checkCommand, damageVersion } from '../../store/state/kinds/comparison.ts'
+import { checkCommand } from '../../store/state/kinds/comparison.ts'
 import type { PeerHandlerRegistry } from '../link/handlers.ts'
 import type { Peers } from '../link/types.ts'
 import { Comparison } from './comparison.ts'
@@ -55,7 +56,7 @@ export class RowGuard implements Disposable {
     const comparison = new Comparison({
       scrubber,
       peers,
-      memberCount: () => (state.clusterVersion() < damageVersion ? 1 : this.#memberCount),
+      memberCount: () => (state.clusterVersion() < floor.commandVersion ? 1 : this.#memberCount),
       isLeader: () => member.role === 'leader',
       proposeCheck: () => propose(checkCommand),
       onChange: () => this.#update(),

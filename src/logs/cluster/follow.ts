@@ -10,7 +10,7 @@ import type { NodeId } from '../../raft/core/types.ts'
 import { type LogFilter, noticeText, sourceOf } from '../local/log-line.ts'
 import type { TailStart } from './local.ts'
 import type { NodeLine } from './merge.ts'
-import { isUnknownMethod, type NodesDeps, tailOf } from './nodes.ts'
+import { type NodesDeps, tailOf } from './nodes.ts'
 
 /** Like `LogListener`, but batches from several nodes may be in flight at once. */
 export type NodeLineListener = (lines: readonly NodeLine[]) => void | Promise<void>
@@ -110,7 +110,7 @@ export class LogFollower {
       }
     } catch (cause) {
       if (!(cause instanceof FndError)) throw cause
-      const isRefusal = cause.code === 'too-many-followers' || isUnknownMethod(cause)
+      const isRefusal = cause.code === 'too-many-followers'
       if (isRefusal) followed.retryMs = performance.now() + refusalBackoffMs
       if (isRefusal) return cause.message
     }

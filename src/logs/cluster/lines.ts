@@ -1,11 +1,8 @@
-/**
- * The wire format of log lines between nodes: one JSON array per line. Releases before 0.3.0 send
- * and read only its first five elements, and those up to 0.6.0 its first nine. Pure.
- */
+/** The wire format of log lines between nodes: one JSON array per line. Pure. */
 
 import { FndError } from '../../base/errors.ts'
 import { tryParseJson } from '../../base/parse/json-text.ts'
-import type { LogLine, LogSource } from '../local/log-line.ts'
+import type { LogLine } from '../local/log-line.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
@@ -24,24 +21,13 @@ export function encodeLines(lines: readonly LogLine[]): Uint8Array {
   return encoder.encode(lines.map(textOf).join(''))
 }
 
-/** Encodes as many of the newest lines as fit, and says whether any were left out. */
-export function encodeNewest(
-  lines: readonly LogLine[],
-  bytesMax: number,
-): { readonly bytes: Uint8Array; readonly isCut: boolean } {
-  const bytes = encodeLines(lines)
-  if (bytes.length <= bytesMax) return { bytes, isCut: false }
-  const from = bytes.indexOf(newline, bytes.length - bytesMax - 1) + 1
-  return { bytes: bytes.subarray(from), isCut: true }
-}
-
-/** `source` is that of lines which name none. Throws `FndError`. */
-export function decodeLines(bytes: Uint8Array, source: LogSource): LogLine[] {
+/** Throws `FndError`. */
+export function decodeLines(bytes: Uint8Array): LogLine[] {
   const texts = decoder.decode(bytes).split('\n')
-  return texts.filter(text => text !== '').map(text => parseLine(text, source))
+  return texts.filter(text => text !== '').map(parseLine)
 }
 
-function parseLine(text: string, source: LogSource): LogLine {
+function parseLine(text: string): LogLine {
   const [number, timeMs, isError, callId, output, ...names] = parseArray(text)
   const [process = '', version = 0] = names.slice(4)
   const isLine =
@@ -54,12 +40,7 @@ function parseLine(text: string, source: LogSource): LogLine {
     Number.isSafeInteger(version) &&
     names.slice(0, 4).every(name => typeof name === 'string')
   if (!isLine) throw malformedError()
-  const [
-    appId = source.appId,
-    appName = source.appName,
-    fnId = source.fnId,
-    fnName = source.fnName,
-  ] = names as string[]
+  const [appId = '', appName = '', fnId = '', fnName = ''] = names as string[]
   return {
     number: number as number,
     timeMs: timeMs as number,
@@ -85,10 +66,7 @@ function malformedError(): FndError {
 }
 
 /** Yields the lines of a stream in batches as they arrive, empty batches too. Throws `FndError`. */
-export async function* linesFrom(
-  body: AsyncIterable<Uint8Array>,
-  source: LogSource,
-): AsyncGenerator<LogLine[]> {
+export async function* linesFrom(body: AsyncIterable<Uint8Array>): AsyncGenerator<LogLine[]> {
   let rest: Uint8Array = new Uint8Array(0)
   for await (const chunk of body) {
     const end = chunk.lastIndexOf(newline) + 1
@@ -97,7 +75,7 @@ export async function* linesFrom(
       if (rest.length > lineBytesMax) throw malformedError()
       continue
     }
-    const lines = decodeLines(Buffer.concat([rest, chunk.subarray(0, end)]), source)
+    const lines = decodeLines(Buffer.concat([rest, chunk.subarray(0, end)]))
     rest = chunk.slice(end)
     yield lines
   }

@@ -66,7 +66,7 @@ export class ClusterLogs {
       const nodes = search.readers.map(({ node }) => node)
       return {
         filter: query.filter,
-        lastNumbers: new Map(search.readers.map(({ node, followAfter }) => [node, followAfter])),
+        lastNumbers: new Map(search.readers.map(({ node, lastNumber }) => [node, lastNumber])),
         nodes,
         missing: all.map(({ id }) => id).filter(id => !nodes.includes(id)),
         isKnown: !isEmpty || readers.some(({ isKnown }) => isKnown),

@@ -17,7 +17,7 @@ const isLogFilter = is.objectOf<LogFilter>({
   process: is.optional(is.text),
   version: is.optional(is.count),
 })
-/** Releases up to 0.6.0 do not send it. They would ignore a filter's process and version. */
+/** Always true. Nodes of 0.9.0 need it before they filter by process or version. */
 const knowsOrigins = is.optional(is.boolean)
 const isRange = is.object({ after: is.count, before: is.count })
 
@@ -39,27 +39,4 @@ export const logPageMethod = new PeerMethod('logs.page', {
 export const tailLogsMethod = new PeerDownload('logs.tail', {
   request: is.object({ filter: isLogFilter, after: is.count, sinceMs: is.count }),
   response: is.unknown,
-})
-
-// Releases before 0.3.0 have only the methods below.
-
-export const followLogsMethod = new PeerDownload('logs.follow', {
-  request: is.object({ fnId: is.text, after: is.count, sinceMs: is.count }),
-  response: is.unknown,
-})
-
-const olderResponse = withBytes(
-  is.partial({ fnId: is.text, isKnown: is.boolean, isCut: is.boolean, lastNumber: is.count }),
-)
-
-export const fnLogsMethod = new PeerMethod('logs.fn', {
-  request: inHead(is.object({ fnId: is.text, lines: is.count, bytes: is.count })),
-  response: olderResponse,
-  timeoutMs: gatherTimeoutMs,
-})
-
-export const callLogsMethod = new PeerMethod('logs.call', {
-  request: inHead(is.object({ callId: is.text, bytes: is.count })),
-  response: olderResponse,
-  timeoutMs: gatherTimeoutMs,
 })

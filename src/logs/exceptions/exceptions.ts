@@ -9,13 +9,8 @@ import type { ActiveCall } from '../../exec/calls/active-call.ts'
 import { codeOf } from '../../exec/calls/call.ts'
 import { beginsTraceback, causeOfFailedStart, type Recognized, recognize } from './recognize.ts'
 
-/** The command version from which attempts and the history store exceptions. */
-export const exceptionsSince = 7
-
 export interface ExceptionsDeps {
   readonly clock: Pick<Clock, 'monotonicMs'>
-  /** False while a member could not read a record that has an exception. */
-  readonly mayStore: () => boolean
 }
 
 export type FailedCall = Pick<
@@ -74,7 +69,6 @@ export class Exceptions {
 
   /** The exception of this very call, or the one that ended its instance. */
   async ofCall(call: FailedCall): Promise<string | undefined> {
-    if (!this.#deps.mayStore()) return undefined
     if (call.exception !== undefined) return call.exception
     await Bun.sleep(outputWaitMs)
     const printed = this.#printedBy(call.running?.name, call.arrivedMs, Infinity)
@@ -95,7 +89,6 @@ export class Exceptions {
     const instanceId = running?.name
     const untilMs = this.#deps.clock.monotonicMs() + lateMsMax
     return () => {
-      if (!this.#deps.mayStore()) return undefined
       if (startFailure !== undefined) return causeOfFailedStart(startFailure)
       return exception ?? choose(this.#printedBy(instanceId, arrivedMs, untilMs), id, true)
     }

@@ -69,10 +69,6 @@ export function matchesSource(
   return appIds === undefined || appIds.includes(source.appId)
 }
 
-export function filtersByOrigin({ process, version }: LogFilter): boolean {
-  return process !== undefined || version !== undefined
-}
-
 export function matchesOrigin({ process, version }: LogFilter, origin: LineOrigin): boolean {
   if (version !== undefined && version !== origin.version) return false
   if (process === undefined || process === origin.process) return true

@@ -3,9 +3,6 @@ import type { Fn } from '../objects.ts'
 import { runtimeSetting } from '../services/runtime.ts'
 import type { BundleManifest, NodeSupport } from './manifest.ts'
 
-/** The command version from which the manifest of a function has `node`. */
-export const functionsOnNodeSince = 12
-
 /** The entry that runs a script in the format `default` once for each call. */
 export const stdioAdapterPath = 'fnd-stdio.mjs'
 

@@ -28,7 +28,7 @@ export function standardCron({ cron, platform }: Omit<Times, 'zone'>): string {
 }
 
 /** Whether a step starts at a single value, as in `5/15`. Older releases cannot read that. */
-export function hasOpenStep(cron: string): boolean {
+function hasOpenStep(cron: string): boolean {
   return /(?:^|[\s,])\w+\//.test(cron)
 }
 

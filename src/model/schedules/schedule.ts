@@ -1,7 +1,7 @@
 /** Reads and validates a function's `fnd.io/schedule.<name>` annotations. */
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import type { Annotations } from '../objects.ts'
-import { hasOpenStep, timesError } from './cron.ts'
+import { timesError } from './cron.ts'
 
 export const schedulePrefix = 'fnd.io/schedule.'
 
@@ -68,28 +68,6 @@ export function replacingSchedule(text: string, oldText = '{}'): string {
   if (!text.startsWith('{')) return text
   const { paused = JSON.parse(oldText).paused === true } = JSON.parse(text)
   return typeof paused === 'boolean' ? withPause(text, paused) : text
-}
-
-/** Whether the annotation has more than nodes of command version 5 understand or accept. */
-export function isExtendedSchedule(text: string): boolean {
-  const { cron, zone: _zone, body: _body, ...rest } = Object(JSON.parse(text))
-  return Object.keys(rest).length > 0 || Buffer.byteLength(text) > 512 || hasOpenStep(String(cron))
-}
-
-/** The command version from which nodes run commands. Older ones would send a request instead. */
-export const scheduledCommandsSince = 10
-
-/** Whether the annotation has a field or a platform that came with scheduled commands. */
-export function isCommandSchedule(text: string): boolean {
-  const { command, platform } = Object(JSON.parse(text))
-  return command !== undefined || platform === 'dokku'
-}
-
-/** The command version from which nodes know `enter`. Older ones would start a new container. */
-export const enteringSchedulesSince = 11
-
-export function hasEnterField(text: string): boolean {
-  return Object(JSON.parse(text)).enter !== undefined
 }
 
 type FieldCheck = (value: unknown) => string | undefined

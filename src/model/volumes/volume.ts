@@ -5,14 +5,7 @@ import type { DirsByName } from '../named-volumes/layout.ts'
 
 export const volumesSince = 7
 export const snapshotDeletionSince = 8
-/** The command version with `isSaved`, `losses` and their changes. */
-export const failoverRecordsSince = 8
 export const namedVolumesSince = 10
-/** The command version with the snapshot reason `deploy`. */
-export const deploySnapshotsSince = 11
-
-/** The command version in which the log chooses the node of a new volume. */
-export const placementSince = 11
 
 export const snapshotReasons = [
   'periodic',

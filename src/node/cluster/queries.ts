@@ -25,7 +25,7 @@ export function openClusterQueries(deps: {
   const { cluster, handlers, exec } = deps
   const { store, peers } = cluster
   const { nodeId } = store.identity
-  const logs = new ClusterLogs({ nodeId, peers, output: exec.output, sourceOf: exec.logSourceOf })
+  const logs = new ClusterLogs({ nodeId, peers, output: exec.output })
   handlers.register(logs.handlers)
   return {
     ...openTrials(cluster, exec),

@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import type { CallObserver } from '../../exec/observers.ts'
-import { Exceptions, exceptionsSince } from '../../logs/exceptions/exceptions.ts'
+import { Exceptions } from '../../logs/exceptions/exceptions.ts'
 import type { Around } from '../../queue/observed-intake.ts'
 import type { Tracing } from '../../tracing/tracing.ts'
 import { type HistoryNode, type HistoryNodeDeps, openHistory } from './history.ts'
@@ -27,10 +27,7 @@ export async function openMonitoring(deps: HistoryNodeDeps): Promise<Monitoring>
         value,
       })),
   })
-  const exceptions = new Exceptions({
-    clock: systemClock,
-    mayStore: () => deps.cluster.store.state.clusterVersion() >= exceptionsSince,
-  })
+  const exceptions = new Exceptions({ clock: systemClock })
   const history = openHistory(deps, exceptions)
   return {
     exceptions,

@@ -8,10 +8,9 @@ import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { pollUntil } from '../../base/time/wait.ts'
 import { joinLists, type PeerEndpoint } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
-import { type DeployLock, deployLocksSince } from '../../store/state/kinds/deploy-locks.ts'
+import type { DeployLock } from '../../store/state/kinds/deploy-locks.ts'
 import type { ReleaseControl } from '../types.ts'
 import { isAbandoned, judgeLock, type LockFacts, takeoverDelayMs } from './decide.ts'
-import { type ClaimApp, shareClaims } from './older-nodes.ts'
 import { LockUses } from './uses.ts'
 
 export type LockRequest = Omit<DeployLock, 'atMs'>
@@ -37,7 +36,6 @@ export class DeployLocks {
   readonly #cluster: LockCluster
   readonly #releases: Pick<ReleaseControl, 'list'>
   readonly #uses: LockUses
-  readonly #claimApp: ClaimApp
   /** By app. A takeover may need longer than a proxy lets one request wait. */
   readonly #abandoned = new Map<string, { readonly id: string; readonly sinceMs: number }>()
 
@@ -45,7 +43,6 @@ export class DeployLocks {
     this.#cluster = cluster
     this.#releases = releases
     this.#uses = new LockUses(cluster)
-    this.#claimApp = shareClaims(cluster)
   }
 
   get hasCommands(): boolean {
@@ -57,7 +54,6 @@ export class DeployLocks {
     const { state, clock, readBarrier } = this.#cluster
     const { app, id } = request
     using _ = this.#uses.add(app, { id, kind: 'waiting' }, signal)
-    await state.checkUpgrade([{ type: 'deploy-lock.release', app, id }])
     await readBarrier.linearize()
     const deadlineMs = clock.monotonicMs() + waitMs
     let replaced: DeployLock | undefined
@@ -119,12 +115,6 @@ export class DeployLocks {
     run: LockedWork,
   ): Promise<void> {
     const { app, id } = request
-    if (this.#cluster.state.clusterVersion() < deployLocksSince) {
-      using _claim = await this.#claimApp(app, signal, onWait)
-      using _use = this.#uses.add(app, { id, kind: 'command' })
-      await this.#cluster.readBarrier.linearize()
-      return await run(signal)
-    }
     if (!(await this.acquire(request, 2 * gatherIntervalMs, signal)).isHeld) {
       onWait()
       await this.acquire(request, Infinity, signal)

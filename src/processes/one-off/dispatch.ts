@@ -6,7 +6,6 @@ import { sleep } from '../../base/time/wait.ts'
 import type { Download } from '../../cluster/link/peer-stream.ts'
 import type { Reservation } from '../../exec/memory/node-memory.ts'
 import { served, withoutRollout } from '../../model/deploys/rollout.ts'
-import { enterWorkdirSince } from '../../model/images/enter.ts'
 import { hasVolume } from '../../model/volumes/volume-settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { EnterRequest, ExecEvent, ExecInput, ExecRequest } from '../../wire/exec.ts'
@@ -64,10 +63,8 @@ export async function start(deps: OneOffDeps, request: ExecRequest): Promise<Eve
 
 /** Runs the command on the node that has the container. */
 export async function enter(deps: OneOffDeps, request: EnterRequest): Promise<Events> {
-  const { peers, nodeId, clock, state } = deps.cluster
+  const { peers, nodeId, clock } = deps.cluster
   const { fnId } = request
-  if (request.workdir !== undefined && state.clusterVersion() < enterWorkdirSince)
-    throw new FndError('upgrade-pending', { detail: 'it uses --workdir; see: fnd nodes' })
   const untilMs = clock.monotonicMs() + readyWaitMs
   for (let startsOn: number | undefined; ; await sleep(clock, readyPollMs)) {
     const route = await enterableRoute(deps, fnId)

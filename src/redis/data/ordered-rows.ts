@@ -8,9 +8,6 @@ import { hashed } from './encoding.ts'
 import { addSpan, covers, type Span, splitSpan, subtractSpan } from './spans.ts'
 import type { Row, Store } from './store.ts'
 
-/** The command version from which every node can read a key with hidden ranges. */
-export const hiddenRangesVersion = 10
-
 /** What these rows need of their key's head. */
 interface Owner {
   readonly type: string

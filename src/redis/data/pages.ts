@@ -6,8 +6,6 @@ import type { Store } from './store.ts'
 export const pageBytes = 1024
 /** The data in the head of such a string. */
 export const pagedMark = 'p'
-/** The command version from which every node can read pages. */
-export const pagesVersion = 7
 
 /** The bytes with `start <= offset < end`. What no row holds is zero. */
 export function readPages(store: Store, prefix: Bytes, start: number, end: number): Bytes {

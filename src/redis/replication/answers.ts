@@ -7,8 +7,6 @@ import { encodeAnswer, pauseId } from './messages.ts'
 export class Answers {
   /** The size of this pass's replies, including those of the running batch. */
   bytes = 0
-  /** Whether all nodes understand `pauseId`. */
-  mayPause = false
   readonly #queues: AppQueues
   /** By stream. */
   #logged = new Map<number, Bytes>()
@@ -22,7 +20,7 @@ export class Answers {
   add(stream: number, answer: Bytes, isLogged: boolean, appId?: string): void {
     const answers = isLogged ? this.#logged : this.#direct
     answers.set(stream, (answers.get(stream) ?? '') + answer)
-    if (appId === undefined || !this.mayPause) return
+    if (appId === undefined) return
     if (!this.#queues.activate(appId).countReply(stream, answer.length)) return
     const pause = { id: pauseId, isWatching: false, replies: [], publications: [], retry: [appId] }
     this.add(stream, encodeAnswer(pause), isLogged)

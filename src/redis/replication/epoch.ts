@@ -8,20 +8,12 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import { field, toBuffer, uint } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
-import { hiddenRangesVersion } from '../data/ordered-rows.ts'
-import { pagesVersion } from '../data/pages.ts'
 import type { WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits, OnFault } from '../types.ts'
 import { EpochClock } from './clock.ts'
 import { InlinePasses } from './inline-passes.ts'
 import type { LongInput, LongResult } from './long/run.ts'
-import {
-  type Channel,
-  continueVersion,
-  encodeOperation,
-  pauseVersion,
-  type StreamHello,
-} from './messages.ts'
+import { type Channel, encodeOperation, type StreamHello } from './messages.ts'
 import type { EpochStart, InlineChanges, PassInput, PassOutput, StreamMessage } from './passes.ts'
 import type { Apps } from './rows/spaces.ts'
 
@@ -54,7 +46,6 @@ export interface EpochDeps {
   readonly apps: () => Apps
   readonly spareBytes: () => number
   readonly startThread: (start: EpochStart, events: ThreadEvents) => ExecutorThread
-  readonly clusterVersion: () => number
   readonly onFault: OnFault
 }
 
@@ -258,7 +249,7 @@ export class Epoch {
   #postPass(): void {
     this.#endPause()
     this.#handOverInlineChanges()
-    const { db, apps, spareBytes, clusterVersion } = this.#deps
+    const { db, apps, spareBytes } = this.#deps
     const durable = db.durablePosition
     let messages = ''
     let count = 0
@@ -275,10 +266,6 @@ export class Epoch {
     this.#thread.post({
       messages,
       isPartial: this.#isDue,
-      mayPageStrings: clusterVersion() >= pagesVersion,
-      mayHideRanges: clusterVersion() >= hiddenRangesVersion,
-      isUpgraded: clusterVersion() >= pauseVersion,
-      mayContinue: clusterVersion() >= continueVersion,
       apps: this.#hasNewApps ? apps() : undefined,
       durableSequence: durable.epoch === this.number ? durable.sequence : -1,
       spareBytes: spareBytes(),

@@ -95,9 +95,6 @@ export class Executor {
   readonly #unserved: UnservedWaiters
   readonly #clock: EpochClock
   #limits: ExecutionLimits
-  #work = entryWork
-  #mayPageStrings = false
-  #mayContinue = false
   /** When the running work must yield, on the monotonic clock. */
   #deadlineMs = 0
   #isTimeLogged = false
@@ -136,8 +133,6 @@ export class Executor {
   pass(input: PassInput): PassOutput {
     const ports = this.#ports
     this.#accept(input)
-    this.#mayPageStrings = input.mayPageStrings
-    this.#mayContinue = input.mayContinue
     const startedMs = ports.monotonicMs()
     this.#deadlineMs = startedMs + passMsMax
     const isSweeping = startedMs >= this.#sweeper.dueMs && !this.#hasSweepFilledPass
@@ -172,10 +167,7 @@ export class Executor {
   }
 
   #accept(input: PassInput): void {
-    const { messages, apps, durableSequence, spareBytes, isUpgraded } = input
-    this.#answers.mayPause = isUpgraded
-    this.#work = isUpgraded ? this.#start.trialWork : entryWork
-    if (!input.mayHideRanges) this.#work = { ...this.#work, removedMembers: Infinity }
+    const { messages, apps, durableSequence, spareBytes } = input
     this.#overlay.dropDurable(durableSequence)
     // Commands then refuse what may add data, as they do for a full app.
     this.#limits = spareBytes < 0 ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
@@ -310,7 +302,7 @@ export class Executor {
       interests.watch(stream, batch).isTripped = true
     }
     const progress = newProgress([])
-    let mayContinue = this.#mayContinue && !hasLeft
+    let mayContinue = !hasLeft
     for (const request of batch.requests) {
       const outcome = this.#runRequest(stream, batch, request, progress)
       if (outcome !== undefined && !('reply' in outcome)) {
@@ -364,7 +356,7 @@ export class Executor {
       const decided = applyWatches(this.#interests, context, stream, batch, request)
       if (decided !== undefined) return decided
       // Only now can the request become a long one, since other threads know no watches.
-      context.work = this.#work
+      context.work = this.#start.trialWork
       return execute(context, request, batch.protocol, this.#engines)
     })
     if (!('reply' in outcome)) return outcome
@@ -394,7 +386,7 @@ export class Executor {
       rows,
       nowMs: this.#clock.advance(this.#ports.wallMs(), this.#ports.monotonicMs()),
       limits: this.#limits,
-      mayPageStrings: this.#mayPageStrings,
+      mayPageStrings: true,
       work: entryWork,
     }
     const context = new RequestContext(request, overlay, this.#ports)

@@ -3,7 +3,7 @@
 import { backoffMs } from '../../base/time/backoff.ts'
 import type { Member } from '../../raft/driver.ts'
 import { toBuffer } from '../../store/redis/codec.ts'
-import { encodeRedisEntry, noBatch, redisVersion } from '../../store/redis/entry.ts'
+import { encodeRedisEntry, noBatch } from '../../store/redis/entry.ts'
 import { Epoch, type EpochDeps } from './epoch.ts'
 import { type Channel, decodeHello } from './messages.ts'
 import { hasSpacesKey } from './rows/spaces.ts'
@@ -83,8 +83,8 @@ export class Leader {
   }
 
   get #isWanted(): boolean {
-    const { member, db, clusterVersion } = this.#deps
-    if (this.#isClosed || member.role !== 'leader' || clusterVersion() < redisVersion) return false
+    const { member, db } = this.#deps
+    if (this.#isClosed || member.role !== 'leader') return false
     return this.#hasApps || db.get(hasSpacesKey) !== undefined
   }
 

@@ -56,12 +56,6 @@ export interface Counts {
   readonly misses: number
 }
 
-/** From this command version on, leaders know `Link` and `Counts`, and give reads their time. */
-export const overlapVersion = 8
-
-/** From this command version on, nodes know `Answer.offset` and `Answer.isContinued`. */
-export const continueVersion = 9
-
 export type Operation =
   | Batch
   | Counts
@@ -100,10 +94,9 @@ export const fenceId = 0
 
 /**
  * The answer with this id says that the stream's batches of one app wait for a `resume`. Its
- * `retry` holds the app's id. Nodes know it from command version `pauseVersion` on.
+ * `retry` holds the app's id.
  */
 export const pauseId = 2 ** 52
-export const pauseVersion = 7
 
 /** The answer with this id holds a `Part`. Nodes know it from the same version on. */
 export const partId = pauseId + 1

@@ -60,7 +60,6 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     passBytes: 512 * 1024,
     trialWork,
     apps,
-    clusterVersion: () => store.state.clusterVersion(),
     isDamaged: () => store.checked.isDamaged,
     spareBytes: () => store.spareBytes(),
     startThread: (start, events) =>

@@ -53,12 +53,6 @@ export interface PassInput {
   readonly messages: Bytes
   /** More messages follow at once. No command runs, since another app's may be among them. */
   readonly isPartial: boolean
-  readonly mayPageStrings: boolean
-  readonly mayHideRanges: boolean
-  /** Whether all nodes understand `pauseId`, `partId` and staged changes. */
-  readonly isUpgraded: boolean
-  /** Whether all nodes have `continueVersion`. */
-  readonly mayContinue: boolean
   /** Given in the first pass, and after a change. */
   readonly apps: Apps | undefined
   /** The last entry of this epoch that is on disk; -1 if not even its start is. */

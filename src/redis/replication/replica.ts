@@ -2,7 +2,7 @@
 import type { Member } from '../../raft/driver.ts'
 import { Leader, type LeaderDeps } from './leader.ts'
 import { LocalReads, type LocalReadsDeps } from './local-reads.ts'
-import { type Channel, overlapVersion } from './messages.ts'
+import type { Channel } from './messages.ts'
 import { Sessions, type SessionsDeps } from './sessions.ts'
 
 export interface ReplicaDeps
@@ -34,7 +34,6 @@ export class RedisReplica {
     this.sessions = new Sessions({
       ...deps,
       reads: new LocalReads(deps),
-      mayOverlap: () => deps.clusterVersion() >= overlapVersion,
       connect: (to, back) =>
         to === nodeId ? this.leader.accept(back) : deps.connectToPeer(to, back),
       isFollowing: () => member.lead !== 0 && !member.isDiskFull,

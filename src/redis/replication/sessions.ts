@@ -31,8 +31,6 @@ export interface SessionsDeps {
   readonly db: Pick<RedisDb, 'position' | 'subscribe'>
   readonly scheduler: Scheduler
   readonly reads: LocalReads
-  /** Whether all nodes have `overlapVersion`. */
-  readonly mayOverlap: () => boolean
   /** Opens a connection to a node, which may be this one. `back` receives its messages. */
   readonly connect: (nodeId: number, back: Channel) => Channel
   /** Returns a random positive number that no node has used for a stream. */
@@ -101,13 +99,13 @@ export class Sessions {
   }
 
   hasRoom({ calls }: SessionState): boolean {
-    return calls.length === 0 || (calls.length < callsMax && this.#deps.mayOverlap())
+    return calls.length < callsMax
   }
 
   /** See `Session.readAtOnce`. */
   readAtOnce({ appId, calls }: SessionState, requests: readonly Request[], protocol: Protocol) {
-    const { reads, mayOverlap, scheduler } = this.#deps
-    if (calls.length > 0 || !mayOverlap()) return []
+    const { reads, scheduler } = this.#deps
+    if (calls.length > 0) return []
     this.#cancelTick ??= scheduler.after(tickMs, this.#tick)
     return reads.runAtOnce(appId, requests, protocol)
   }
@@ -115,9 +113,9 @@ export class Sessions {
   /** See `Session.send`. */
   execute(session: SessionState, requests: readonly Request[], protocol: Protocol, done: CallDone) {
     if (requests.length === 0) return done([])
-    const { reads, mayOverlap, scheduler } = this.#deps
+    const { reads, scheduler } = this.#deps
     const call = new Call(session, requests, protocol, done, this.#ticks)
-    call.isRead = mayOverlap() && reads.accepts(call)
+    call.isRead = reads.accepts(call)
     session.calls.push(call)
     this.#active.add(session)
     this.#cancelTick ??= scheduler.after(tickMs, this.#tick)
@@ -224,18 +222,17 @@ export class Sessions {
 
   /** Returns the batches that the session can send now, encoded. */
   #startBatches(session: SessionState, nowMs: number): Bytes {
-    const mayOverlap = this.#deps.mayOverlap()
     let batches = ''
     let previous = 0
     try {
       for (const call of session.calls) {
         if (call.route !== 'leader' || call.isAnswered) break
         if (call.id === 0) {
-          const batch = call.startBatch(++this.#lastId, mayOverlap ? previous : undefined, nowMs)
+          const batch = call.startBatch(++this.#lastId, previous, nowMs)
           this.#sent.set(call.id, call)
           batches += encodeOperation(batch)
         }
-        if (!mayOverlap || !call.isAllSent) break
+        if (!call.isAllSent) break
         previous = call.id
       }
       return batches

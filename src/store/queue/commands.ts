@@ -75,9 +75,6 @@ export interface AttemptEnd {
 /** An attempt that was running when its call was cancelled. */
 export type CancelledRun = Pick<AttemptEnd, 'id' | 'attempt' | 'startedMs' | 'nodeId'>
 
-/** The command version from which a cancellation may have `runs`. */
-export const cancelledRunsSince = 10
-
 /**
  * The leader stamps its time into each command. Rows expire by the newest of these times, so that
  * all nodes agree.

@@ -6,9 +6,6 @@ import { StartError } from '../../base/errors.ts'
 import type { Bytes } from './codec.ts'
 import { field, fromBuffer, list, optionalField, Reader, uint } from './codec.ts'
 
-/** The command version that all members must support before a Redis entry is proposed. */
-export const redisVersion = 6
-
 /** Starts an epoch: one run of a leader's executor. The entry's index is the epoch's number. */
 export interface BeginEntry {
   readonly type: 'begin'

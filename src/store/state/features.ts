@@ -5,17 +5,7 @@
 
 import { bundlesInSettings } from '../../model/images/stored-image.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
-import { hostSetting } from '../../model/routing/hosts.ts'
-import { patternOf } from '../../model/routing/patterns.ts'
-import {
-  enteringSchedulesSince,
-  hasEnterField,
-  isCommandSchedule,
-  isExtendedSchedule,
-  isScheduleKey,
-  scheduledCommandsSince,
-  schedulePrefix,
-} from '../../model/schedules/schedule.ts'
+import { isScheduleKey, schedulePrefix } from '../../model/schedules/schedule.ts'
 import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings/settings.ts'
 import { ownCommandVersion, versionOfKind } from './codec.ts'
 import {
@@ -25,8 +15,6 @@ import {
   stepsIn,
   type TriggerPatch,
 } from './commands.ts'
-import { deployedSecretsSince } from './kinds/secrets.ts'
-import { tokenHostsSince } from './kinds/tokens.ts'
 import type { Reads } from './state.ts'
 
 export interface Feature {
@@ -59,30 +47,8 @@ const fieldVersions: Readonly<Record<Field, number>> = {
   emptyConfig: 4,
 }
 
-const fieldNames: Partial<Record<Field, string>> = { emptyConfig: 'empty config values' }
-
 const commandNames: Partial<Record<Command['type'], string>> = {
   'token.revoke': 'revoking the tokens that were made with a token (--keep-created keeps them)',
-  batch: 'several changes in one step',
-  'fn.deploy': 'function versions',
-  'fn.traffic': 'function versions',
-  'fn.restart': 'restarting a function',
-  'secrets.update': 'secrets',
-  'secrets.prepare': 'secrets of a service that is not deployed yet',
-  'offsite.enable': 'off-site backups',
-  'offsite.disable': 'off-site backups',
-  'webhook.set': 'the webhook',
-  'webhook.delete': 'the webhook',
-  'redis.enable': 'Redis',
-  'volume.create': 'volumes',
-  'backup.saved': 'recording the last backup',
-  'token.create': 'access tokens',
-  'token.delete': 'access tokens',
-  'admin-token.rotate': 'rotating the admin token',
-  'secrets-key.rotate': 'rotating the secrets key',
-  'join-token.delete': 'revoking join tokens',
-  'join-tokens.delete': 'revoking join tokens',
-  'certificate.set': 'ACME certificates',
 }
 
 /** An app, function or trigger that a command writes: all of it, or a patch and the old object. */
@@ -92,24 +58,14 @@ interface Write {
   readonly old: WrittenFields | undefined
 }
 
-type WrittenFields = Partial<
-  Pick<App & Fn & Trigger, 'annotations' | 'source' | 'syslogUrl' | 'image'>
->
+type WrittenFields = Partial<Pick<App & Fn & Trigger, 'annotations' | 'image'>>
 type Objects = Pick<Reads, ObjectKind>
 
 /** Unchanged values do not count, because Fn's tools send back what they read. */
 export function featuresOf(command: Command, objects: Objects): Feature[] {
   const name = commandNames[command.type] ?? `the command ${command.type}`
-  const hasHosts = command.type === 'token.create' && command.token.hosts !== undefined
-  const hasSecrets =
-    command.type === 'batch' && command.commands.some(({ type }) => type === 'secrets.update')
   const writes = stepsIn(command).flatMap(step => writesOf(step, objects))
-  return [
-    { name, since: versionOfKind(command.type) },
-    ...(hasHosts ? [{ name: 'host names of a token', since: tokenHostsSince }] : []),
-    ...(hasSecrets ? [{ name: 'secrets in a deploy', since: deployedSecretsSince }] : []),
-    ...writes.flatMap(featuresOfWrite),
-  ]
+  return [{ name, since: versionOfKind(command.type) }, ...writes.flatMap(featuresOfWrite)]
 }
 
 /**
@@ -129,7 +85,7 @@ export function newImagesOf(
   const ofFns = writes.flatMap(write => {
     const known = bundlesInSettings(write.old ?? {})
     const added = bundlesInSettings(write.fields).filter(hash => !known.includes(hash))
-    const images = [changedValue(write, 'image'), ...added.map(hash => `bundle:${hash}`)]
+    const images = [changedImage(write), ...added.map(hash => `bundle:${hash}`)]
     return images.filter(image => image !== undefined)
   })
   return [...ofFns, ...ofVolumes]
@@ -155,38 +111,16 @@ function writesOf(command: Command, objects: Objects): Write[] {
   }
 }
 
-function featuresOfWrite(write: Write): Feature[] {
-  const { kind, fields, old } = write
+function featuresOfWrite({ kind, fields, old }: Write): Feature[] {
   const features = (Object.keys(fields) as Field[]).map(field => ({
-    name: fieldNames[field] ?? `the field ${field}`,
+    name: `the field ${field}`,
     since: fieldVersions[field] ?? ownCommandVersion,
   }))
-  const source = changedValue(write, 'source')
-  if (source !== undefined && patternOf(source) !== undefined) {
-    features.push({ name: `the path pattern ${source}`, since: 5 })
-  }
-  const hosts = fields.annotations?.[hostSetting] ?? ''
-  if (/^(\[|"\*)/.test(hosts) && hosts !== old?.annotations?.[hostSetting]) {
-    features.push({ name: 'several host names, or a wildcard', since: 6 })
-  }
-  if (changedValue(write, 'syslogUrl')?.includes('?format=')) {
-    features.push({ name: 'a format in syslog_url', since: 5 })
-  }
-  if (limitsCpuOfProcess(write)) {
-    features.push({ name: 'a CPU limit for a function that is not an image', since: 7 })
-  }
   return [...features, ...settingFeatures(kind, fields.annotations ?? {}, old?.annotations ?? {})]
 }
 
-/** An older fnd accepts the setting, but limits only containers. */
-function limitsCpuOfProcess({ fields, old }: Write): boolean {
-  const [now, before] = [fields, old].map(one => one?.annotations?.[`${settingPrefix}cpus`])
-  const isBundle = (fields.image ?? old?.image)?.startsWith('bundle:') === true
-  return isBundle && Number(now) > 0 && now !== before
-}
-
-function changedValue({ fields, old }: Write, field: 'source' | 'syslogUrl' | 'image') {
-  return fields[field] === old?.[field] ? undefined : fields[field]
+function changedImage({ fields, old }: Write): string | undefined {
+  return fields.image === old?.image ? undefined : fields.image
 }
 
 function settingFeatures(kind: ObjectKind, written: Annotations, old: Annotations): Feature[] {
@@ -196,15 +130,6 @@ function settingFeatures(kind: ObjectKind, written: Annotations, old: Annotation
     .filter(([key, text]) => key.startsWith(settingPrefix) && !isRemoval(text) && old[key] !== text)
     .map(([key, text]) => {
       const isSchedule = isScheduleKey(key)
-      if (isSchedule && hasEnterField(text))
-        return { name: 'schedules with enter', since: enteringSchedulesSince }
-      if (isSchedule && isCommandSchedule(text))
-        return { name: 'schedules with a command', since: scheduledCommandsSince }
-      if (isSchedule && isExtendedSchedule(text)) {
-        const name =
-          'schedules with more than cron, zone and body, a step like 5/15, or over 512 bytes'
-        return { name, since: 6 }
-      }
       const setting = (isSchedule ? schedulePrefix : key).slice(settingPrefix.length)
       const valueVersion = versions.get(`${setting}=${text}`)
       if (valueVersion !== undefined)

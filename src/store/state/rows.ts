@@ -40,6 +40,10 @@ export function map(row: Row, column: string): Readonly<Record<string, string>> 
   return json === '{}' ? {} : JSON.parse(json)
 }
 
+/**
+ * A comparison of this with a version up to the floor is for replay only: an unapplied entry of an
+ * older release, or a joining node's replay, must give its original result. Never delete one.
+ */
 export function clusterVersionOf(rows: Rows): number {
   return Number(rows.get('SELECT cluster_version FROM meta')?.cluster_version)
 }

@@ -54,9 +54,7 @@ export class Failover {
     try {
       return await contactMethod.call(peers, voter, { node: home })
     } catch (error) {
-      // An older release cannot be asked, and leaves the decision to the leader.
-      const isOlder = Object(error).code === 'peer-method-unknown' && !view.recordsFailovers
-      return isOlder ? view.contactWith(home) : ignoreOperational(error)
+      return ignoreOperational(error)
     }
   }
 
@@ -89,6 +87,6 @@ export class Failover {
       object,
       summary: `from ${view.nodeText(volume.home)} to ${view.nodeText(to)}; ${outcome}`,
     }
-    return view.change(volume, { do: view.recordsFailovers ? 'fail-over' : 'take-over', to }, audit)
+    return view.change(volume, { do: 'fail-over', to }, audit)
   }
 }

@@ -14,7 +14,6 @@ import { PeerUpload } from '../../cluster/link/peer-stream.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { DirsByName } from '../../model/named-volumes/layout.ts'
 import {
-  namedVolumesSince,
   routine,
   type SnapshotReason,
   type Volume,
@@ -305,8 +304,6 @@ export class OperatorCommands {
       ...mountedDirsOf(users.members.of(name)),
       ...Object.keys(last?.sizes ?? {}),
     ])
-    if (keepsOwners && this.#cluster.state.clusterVersion() < namedVolumesSince)
-      throw refusal('--keep-owners needs a newer fnd on every node')
     if (node !== nodeId)
       return copyInMethod.send(
         peers,

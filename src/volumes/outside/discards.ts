@@ -1,6 +1,5 @@
 /** Warns of the files outside a volume that a service loses when it stops. */
 
-import { ignoreOperational } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { withTimeout } from '../../base/time/wait.ts'
@@ -8,7 +7,6 @@ import { inBody } from '../../cluster/link/formats.ts'
 import { gatherTimeoutMs, PeerMethod } from '../../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ServiceRecords } from '../../exec/service/records.ts'
-import { isNamedLikeDatabase } from '../../exec/service/written.ts'
 import { volumeFlagsWith } from '../../model/volumes/volume-settings.ts'
 
 const isSearch = is.object({ fnId: is.text, types: is.optional(is.array(is.text)) })
@@ -34,42 +32,13 @@ export const writtenMethod = new PeerMethod('service.written', {
   timeoutMs,
 })
 
-/** The only search method of earlier releases. Returns a path for each function id. */
-const dataFilesMethod = new PeerMethod('service.data-files', {
-  request: inBody(is.array(is.text)),
-  response: inBody(is.record(is.text)),
-  timeoutMs,
-})
-
 export function shareDataFiles(cluster: ClusterParts, records: ServiceRecords): SearchDataFiles {
-  const { clock, handlers, peers } = cluster
+  const { clock } = cluster
   const searchHere = (searches: readonly Search[]) => searchInTime(clock, searches, records)
   const gather = writtenMethod.share(cluster, searchHere)
-  handlers.register({
-    calls: dataFilesMethod.serve(async fnIds => {
-      const found = await searchHere(fnIds.map(fnId => ({ fnId })))
-      return Object.fromEntries(found.map(({ fnId, path }) => [fnId, path]))
-    }),
-  })
-  const searchOlder = async (node: number, searches: readonly Search[]): Promise<DataFile[]> => {
-    const fnIds = searches.map(({ fnId }) => fnId)
-    const paths = await dataFilesMethod.call(peers, node, fnIds).catch(ignoreOperational)
-    const found = Object.entries(paths ?? {})
-    return found.map(([fnId, path]) => ({
-      node,
-      fnId,
-      path,
-      isDatabase: isNamedLikeDatabase(path),
-    }))
-  }
   return async searches => {
-    const { responses, missing } = await gather(searches)
-    const older = peers
-      .states()
-      .filter(({ id, isConnected }) => isConnected && missing.includes(id))
-    const ofOlder = await Promise.all(older.map(({ id }) => searchOlder(id, searches)))
-    const found = responses.flatMap(({ node, value }) => value.map(one => ({ ...one, node })))
-    return [...found, ...ofOlder.flat()]
+    const { responses } = await gather(searches)
+    return responses.flatMap(({ node, value }) => value.map(one => ({ ...one, node })))
   }
 }
 

@@ -14,13 +14,7 @@ import type { Home } from '../home.ts'
 import { ageText } from '../messages/texts.ts'
 import type { VolumeView } from '../view.ts'
 import { SnapshotGroup } from './group.ts'
-import {
-  periodicMethod,
-  type SnapshotOutcome,
-  type StepRequest,
-  snapshotMethod,
-  stepMethod,
-} from './methods.ts'
+import { periodicMethod, type SnapshotOutcome, type StepRequest, stepMethod } from './methods.ts'
 import { planSteps } from './plan.ts'
 
 type Options = Omit<StepRequest, 'names'>
@@ -101,21 +95,8 @@ export class AppSnapshots {
     try {
       return await stepMethod.call(peers, node, request, request.waitMs + responseMarginMs)
     } catch (error) {
-      const isOlder = Object(error).code === 'peer-method-unknown'
-      if (isOlder && !request.isPeriodic) return this.#takeOnOlderNode(node, request)
       return request.names.map(name => failedOutcome(name, error))
     }
-  }
-
-  /** Up to 0.7.0, a node takes one volume at a time, and has its own timer for each. */
-  async #takeOnOlderNode(node: number, request: StepRequest): Promise<SnapshotOutcome[]> {
-    const { names, reason, waitMs } = request
-    const outcomes: SnapshotOutcome[] = []
-    for (const name of names) {
-      const taking = snapshotMethod.call(this.#deps.cluster.peers, node, { name, reason }, waitMs)
-      outcomes.push(await outcomeOf(name, taking))
-    }
-    return outcomes
   }
 
   async #takeHere(request: StepRequest): Promise<SnapshotOutcome[]> {

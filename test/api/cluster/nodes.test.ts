@@ -139,8 +139,8 @@ describe('tokens and leaving', () => {
   test('a token is valid for a day, or for the requested TTL', async () => {
     const made = await api.call('POST', '/fnd/v1/token')
     expect(made.body).toEqual({
-      token: 'fnd-abc.1.def',
-      id: null,
+      token: expect.stringMatching(/^fnd-abc\.1\.[\w-]{22}$/),
+      id: expect.stringMatching(/^[\da-f]{12}$/),
       expires_at: '2026-11-21T10:14:50.102Z',
       address: '10.0.0.1:8081',
     })

@@ -22,9 +22,9 @@ async function entriesOf(change: () => Promise<unknown>): Promise<number> {
   return (await index()) - before
 }
 
-test('with older nodes in the cluster, a deploy is applied step by step', async () => {
+test('a deploy can be repeated, and an app gets every path below its own', async () => {
   const fields = { app: 'old', name: 'a', has_trigger: true, is_app: true }
-  expect(await entriesOf(() => deploy(fields))).toBe(3)
+  expect(await entriesOf(() => deploy(fields))).toBe(1)
   const { status, body } = await deploy(fields)
   expect([status, body.app.name, body.fn.name, body.trigger.source]).toEqual([
     200,

@@ -78,10 +78,14 @@ describe('POST /v2/apps refuses', () => {
   })
 })
 
+/** Every new app has this setting. */
+const isolated = { 'fnd.io/isolated': true }
+
 describe('POST /v2/apps accepts', () => {
   test('a name alone, and leaves out what is empty', async () => {
     const app = await create()
-    expect(Object.keys(app)).toEqual(['id', 'name', 'created_at', 'updated_at'])
+    expect(Object.keys(app)).toEqual(['id', 'name', 'annotations', 'created_at', 'updated_at'])
+    expect(app.annotations).toEqual(isolated)
     expect(app.id).toMatch(/^[0-9A-HJKMNP-TV-Z]{26}$/)
     expect(app.created_at).toMatch(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/)
     expect(app.updated_at).toBe(app.created_at)
@@ -151,7 +155,8 @@ describe('annotations', () => {
   }
 
   test('numbers come back digit for digit, at any depth', async () => {
-    const values = '{"a":12345678901234567890,"b":{"c":[9007199254740993,1.10,-0,1E400]},"d":true}'
+    const numbers = '"a":12345678901234567890,"b":{"c":[9007199254740993,1.10,-0,1E400]}'
+    const values = `{${numbers},"fnd.io/isolated":true}`
     const name = freshName()
     const made = await api.call('POST', '/v2/apps', `{"name":"${name}","annotations":${values}}`)
     expect(made.text).toContain(`"annotations":${values}`)
@@ -165,13 +170,13 @@ describe('annotations', () => {
 
   test('a key may have at most 128 bytes, and a value 512', async () => {
     const annotations = { ['k'.repeat(128)]: 'x'.repeat(510) }
-    expect((await create({ annotations })).annotations).toEqual(annotations)
+    expect((await create({ annotations })).annotations).toEqual({ ...annotations, ...isolated })
   })
 
   test('an update counts old and new keys together', async () => {
     const keys = (from: number, to: number) =>
       Object.fromEntries(Array.from({ length: to - from }, (_, at) => [`k${from + at}`, 1]))
-    const { id } = await create({ annotations: keys(0, 60) })
+    const { id } = await create({ annotations: { ...keys(0, 59), ...isolated } })
     const response = await api.call('PUT', `/v2/apps/${id}`, { annotations: keys(60, 101) })
     expect(response.body.code).toBe('annotation-too-many')
     const swap = { ...keys(60, 101), k0: '' }
@@ -196,7 +201,7 @@ describe('PUT /v2/apps/:id', () => {
     })
     expect(status).toBe(200)
     expect(body.config).toEqual({ keep: '1', change: '2', add: '3' })
-    expect(body.annotations).toEqual({ keep: 1, change: [2] })
+    expect(body.annotations).toEqual({ keep: 1, change: [2], ...isolated })
     expect(body.syslog_url).toBeUndefined()
     expect(body.shape).toBeUndefined()
     expect(body.created_at).toBe(app.created_at)
@@ -315,7 +320,7 @@ describe('fnd.io settings of an app', () => {
   test('an invoke key is never returned, and writing back its placeholder keeps it', async () => {
     const secret = 'correct horse battery'
     const app = await create({ annotations: { [key]: secret } })
-    expect(app.annotations).toEqual({ [key]: '***' })
+    expect(app.annotations).toEqual({ [key]: '***', ...isolated })
     const stored = api.store.state.app(app.id)?.annotations[key]
     expect(stored).toMatch(/^"sha256:[0-9a-f]{64}"$/)
     const put = await api.call('PUT', `/v2/apps/${app.id}`, app)
@@ -324,7 +329,7 @@ describe('fnd.io settings of an app', () => {
     await api.call('PUT', `/v2/apps/${app.id}`, { annotations: { [key]: `${secret} 2` } })
     expect(api.store.state.app(app.id)?.annotations[key]).not.toBe(stored)
     const gone = await api.call('PUT', `/v2/apps/${app.id}`, { annotations: { [key]: '' } })
-    expect(gone.body.annotations).toBeUndefined()
+    expect(gone.body.annotations).toEqual(isolated)
   })
 
   for (const value of ['fifteen letters', 1e17, ['x'.repeat(20)], true]) {

@@ -1,5 +1,4 @@
 import { expect, test } from 'bun:test'
-import { sharedSourcesSince } from '../../../src/store/state/kinds/triggers.ts'
 import { type Harness, openApi } from '../harness.ts'
 
 async function withFirstTrigger(api: Harness) {
@@ -20,7 +19,6 @@ async function withFirstTrigger(api: Harness) {
 
 test('API v1 shows a shared source as one route, that of the oldest trigger', async () => {
   await using api = await openApi()
-  await api.store.state.propose({ type: 'cluster.version', version: sharedSourcesSince })
   const create = await withFirstTrigger(api)
   expect((await create('add', ['POST'])).body).toMatchObject({ type: 'http', source: '/items' })
   expect((await create('both', ['PUT', 'POST'])).status).toBe(409)

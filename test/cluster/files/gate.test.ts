@@ -15,8 +15,8 @@ const change = (...changes: [type: 'add-voter' | 'remove', nodeId: number][]): C
 })
 const promotion = change(['add-voter', 2], ['add-voter', 3])
 
-/** Node 1 is the leader. The nodes in `older` cannot scan, like those of the first releases. */
-function leaderOf(world: World, older: number[] = []) {
+/** Node 1 is the leader. */
+function leaderOf(world: World) {
   const state = { term: 1 }
   const surveys = world.members.map(({ id, replicator }) => {
     const survey = new Survey({
@@ -29,7 +29,7 @@ function leaderOf(world: World, older: number[] = []) {
       sendCommitIndex: () => undefined,
     })
     const { handlers } = replicator
-    const calls = older.includes(id) ? {} : { ...handlers.calls, ...survey.calls }
+    const calls = { ...handlers.calls, ...survey.calls }
     world.net.add(id, { ...handlers, calls })
     return survey
   })
@@ -38,8 +38,7 @@ function leaderOf(world: World, older: number[] = []) {
     status: () => ({ role: 'leader', ...state, lastIndex: 1, confState: world.conf }) as CoreStatus,
     whenApplied: async () => true,
     replicators: [world.member(1).replicator],
-    census: () =>
-      (surveys[0] as Survey).census([...world.conf.voters, ...world.conf.learners], true),
+    census: () => (surveys[0] as Survey).census([...world.conf.voters, ...world.conf.learners]),
     recheck: ids => (surveys[0] as Survey).census(ids),
     pauseMsMax: 300,
   })
@@ -155,14 +154,4 @@ test('an unreachable node that may hold the last copy is removed only if given u
   expect(await leader.change(removal)).toEqual({ type: 'last-copy', nodes: [3], files: 1 })
   expect(await leader.change(removal, [3])).toBeUndefined()
   expect(world.conf.voters).toEqual([1, 2])
-})
-
-test('nodes of an older release are queried per file, and sent what they lack', async () => {
-  await using world = new World(confOf([1], { learners: [2, 3] }), 3)
-  const leader = leaderOf(world, [2, 3])
-  const hash = await storedOn(world, 1)
-  leader.refer(hash)
-  expect(await leader.change(promotion)).toMatchObject({ type: 'copying' })
-  await until(() => world.holders(hash).length > 1, 'a learner has the file')
-  expect(await leader.change(promotion)).toBeUndefined()
 })

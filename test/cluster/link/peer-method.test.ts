@@ -13,19 +13,20 @@ import { MemoryNet } from '../memory-peers.ts'
 
 /**
  * Every peer method, by the command version of the first release that serves it. Older members
- * respond with `peer-method-unknown`, which the caller must handle. No name may change or go.
+ * respond with `peer-method-unknown`, which the caller must handle. A name that the last release
+ * calls may not change or go.
  */
 const methodsSince: Readonly<Record<number, string>> = {
   3: 'bundle.get bundle.has bundle.put cluster propose snapshot.offer snapshot.put',
-  5: `fn.instances lb.stats load logs.call logs.fn node.usage queue.commit queue.report queue.run
-      queue.running queue.survey v1.calls warm body.get body.put logs.follow`,
+  5: `fn.instances lb.stats load node.usage queue.commit queue.report queue.run
+      queue.running queue.survey v1.calls warm body.get body.put`,
   6: `body.has console.redeem files.scan fn.trial history keys.catch-up logs.open logs.page
       node.activity node.free-bytes node.platform node.problems node.requires-isolation
       node.version processes.change processes.report quota.use rate.counts recovery.proof
-      redis.catch-up redis.clients redis.pubsub release.holders session.find tokens.catch-up
+      redis.catch-up redis.clients redis.pubsub session.find tokens.catch-up
       virtual-ip.claim virtual-ip.release logs.tail release.run tree.get tree.put`,
   7: `exec.input keys.get rollouts.report state.hash state.is-intact volume.remove-path
-      volume.report volume.snapshot volume.stage volume.stopping service.data-files
+      volume.report volume.snapshot volume.stage volume.stopping
       exec.start pack.get pack.has pack.put state.snapshot volume.copy-in`,
   8: `backup.waiting-files certificate.retry
       node.daemon release.running webhook.report rollouts.root-errors services.report

@@ -1,16 +1,9 @@
 import { describe, expect, test } from 'bun:test'
 import * as fc from 'fast-check'
 import { FndError } from '../../../src/base/errors.ts'
-import {
-  decodeLines,
-  encodeLines,
-  encodeNewest,
-  linesFrom,
-} from '../../../src/logs/cluster/lines.ts'
-import { type LogLine, sourceOf } from '../../../src/logs/local/log-line.ts'
+import { decodeLines, encodeLines, linesFrom } from '../../../src/logs/cluster/lines.ts'
+import type { LogLine } from '../../../src/logs/local/log-line.ts'
 import { seeded } from '../../seed.ts'
-
-const source = sourceOf({ fnId: 'other' })
 
 const anyLine: fc.Arbitrary<LogLine> = fc.record({
   callId: fc.constantFrom('', '01TEST00000000000000000001'),
@@ -36,24 +29,9 @@ describe('log lines between nodes', () => {
     await fc.assert(
       fc.property(someLines, fc.integer({ min: 1, max: 50 }), async (lines, size) => {
         const bytes = encodeLines(lines)
-        expect(decodeLines(bytes, source)).toEqual(lines)
-        const arrived = (await Array.fromAsync(linesFrom(cut(bytes, size), source))).flat()
+        expect(decodeLines(bytes)).toEqual(lines)
+        const arrived = (await Array.fromAsync(linesFrom(cut(bytes, size)))).flat()
         expect(arrived).toEqual(lines)
-      }),
-      seeded(100),
-    )
-  })
-
-  test('are limited to the newest that fit', async () => {
-    await fc.assert(
-      fc.property(someLines, fc.nat(2000), (lines, bytesMax) => {
-        const { bytes, isCut } = encodeNewest(lines, bytesMax)
-        const kept = decodeLines(bytes, source)
-        expect(bytes.length).toBeLessThanOrEqual(bytesMax)
-        expect(kept).toEqual(lines.slice(lines.length - kept.length))
-        expect(isCut).toBe(kept.length < lines.length)
-        const oneMore = encodeLines(lines.slice(Math.max(0, lines.length - kept.length - 1)))
-        if (isCut) expect(oneMore.length).toBeGreaterThan(bytesMax)
       }),
       seeded(100),
     )
@@ -62,9 +40,9 @@ describe('log lines between nodes', () => {
   test('invalid input is refused, and buffered only up to the line limit', async () => {
     const encoder = new TextEncoder()
     for (const text of ['{', 'null', '7', '[]', '["1",2,0,"",""]', '[1,1e300,0,"",""]']) {
-      expect(() => decodeLines(encoder.encode(`${text}\n`), source)).toThrow(FndError)
+      expect(() => decodeLines(encoder.encode(`${text}\n`))).toThrow(FndError)
     }
     const endless = cut(new Uint8Array(3 << 20).fill(32), 1 << 16)
-    expect(Array.fromAsync(linesFrom(endless, source))).rejects.toThrow(FndError)
+    expect(Array.fromAsync(linesFrom(endless))).rejects.toThrow(FndError)
   })
 })

@@ -35,7 +35,6 @@ function worldOf(nodes: number): World {
       nodeId: node,
       peers: net.peersOf(node),
       output,
-      sourceOf: fnId => sourceOf({ fnId, fnName: 'known' }),
     })
     net.add(node, logs.handlers)
     return logs
@@ -89,7 +88,7 @@ describe('logs stored on several nodes', () => {
     expect((await logs.ofCall(callId(9))).isKnown).toBe(false)
   })
 
-  test('name a node that is unreachable or too old', async () => {
+  test('name a node that is unreachable or lacks the method', async () => {
     const { logs, net, print } = worldOf(4)
     net.isolate(2)
     net.add(4, { calls: {}, uploads: {}, downloads: {} })
@@ -112,45 +111,12 @@ describe('logs stored on several nodes', () => {
     expect(textsOf(newest.lines)).toEqual(textsOf(all.lines).slice(1000))
   })
 
-  test('a node of an earlier release answers what it can, and is answered', async () => {
-    const { logs, net, print } = worldOf(2)
-    const body = encoder.encode(`[7,${Date.now() - 1000},0,"","old"]\n`)
-    const calls = { 'logs.fn': async () => ({ head: { isCut: false, lastNumber: 7 }, body }) }
-    net.add(2, { calls, uploads: {}, downloads: {} })
-    print(1, 'new')
-    const { lines } = await ofFn(logs, 'f', 10)
-    expect([textsOf(lines), lines[0]?.fnName]).toEqual([['2 old', '1 new'], 'known'])
-    expect((await read(logs, { fnId: 'f', grep: 'old' }, 10)).missing).toEqual([2])
-    for (const method of ['logs.fn', 'logs.call']) {
-      const head = { fnId: 'f', callId: callId(1), lines: 5, bytes: 1000 }
-      const response = await net.peersOf(2).call(1, method, head)
-      const fields = JSON.parse(Buffer.from(response.body).toString())
-      expect(fields.slice(2, 5)).toEqual([0, callId(1), 'new'])
-    }
-  })
-
   test('are filtered by process and version on every node', async () => {
     const { logs, print } = worldOf(3)
     for (const node of [1, 2, 3]) print(node, 'line')
     const { lines } = await read(logs, { process: 'worker.2' }, 10)
     expect(lines).toMatchObject([{ node: 2, process: 'worker.2', version: 2 }])
     expect(textsOf((await read(logs, { version: 3 }, 10)).lines)).toEqual(['3 line'])
-  })
-
-  test('a node of 0.6.0 names no process, and is missing from a search for one', async () => {
-    const { logs, net } = worldOf(2)
-    const body = encoder.encode('[7,1000,0,"","old","a","shop","f","web"]\n')
-    const calls = {
-      'logs.open': async () => ({
-        head: { lastNumber: 7, isKnown: false },
-        body: new Uint8Array(),
-      }),
-      'logs.page': async () => ({ head: {}, body }),
-    }
-    net.add(2, { calls, uploads: {}, downloads: {} })
-    const { lines } = await ofFn(logs, 'f', 10)
-    expect(lines.map(({ text, process }) => [text, process])).toEqual([['old', undefined]])
-    expect(await read(logs, { process: 'web' }, 10)).toMatchObject({ lines: [], missing: [2] })
   })
 
   test('searches beyond the limit wait for a slot, unless their client leaves', async () => {

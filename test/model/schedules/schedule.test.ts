@@ -2,11 +2,7 @@ import { expect, test } from 'bun:test'
 import { fnPatch } from '../../../src/api/objects/validate.ts'
 import type { Fn } from '../../../src/model/objects.ts'
 import { fromAws, nextStarts, type Times } from '../../../src/model/schedules/cron.ts'
-import {
-  isExtendedSchedule,
-  scheduleError,
-  schedulesOf,
-} from '../../../src/model/schedules/schedule.ts'
+import { scheduleError, schedulesOf } from '../../../src/model/schedules/schedule.ts'
 
 const key = 'fnd.io/schedule.a'
 const daily = { cron: '@daily' }
@@ -113,11 +109,9 @@ test('a pause outlasts a write that does not mention it', () => {
   expect(written(paused, { ...daily, paused: false })).toBe('{"cron":"@daily"}')
 })
 
-test('a step may start at a single value, once no older node has to read it', () => {
+test('a step may start at a single value', () => {
   expect(startsOf({ cron: '5/20 * * * *' })).toBe('01-01T12:05 01-01T12:25 01-01T12:45')
   expect(startsOf({ cron: '0 0 1,20/3 * * *' })).toBe('01-01T20:00 01-01T23:00 01-02T01:00')
-  expect(isExtendedSchedule('{"cron":"5/20 * * * *"}')).toBe(true)
-  expect(isExtendedSchedule('{"cron":"*/5 10-20/2 * * *"}')).toBe(false)
 })
 
 test('either of two day fields may match, even if one has a step', () => {

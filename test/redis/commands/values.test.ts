@@ -48,7 +48,7 @@ test('a transaction can use small parts of large values many times', () => {
   expect(redis.run('get count')).toBe(redis.run('get whole'))
 })
 
-test('a string stays in one row while the cluster has older nodes', () => {
+test('a string stays in one row if its context allows no pages', () => {
   const redis = new MemoryRedis()
   redis.mayPageStrings = false
   redis.run('setbit k 40000 1')

@@ -85,7 +85,6 @@ test('the rest of a batch logs the answer to its start', () => {
 })
 
 test.each([
-  ['an older node may have sent it', { isUpgraded: false }, ['INCR k']],
   ['it begins with a command that blocks', {}, ['BLPOP list 0', 'INCR k']],
   ['it begins with a long request', allWritesLong, ['INCR k']],
 ])('the rest of a batch goes back to its node if %s', (_, options, rest) => {

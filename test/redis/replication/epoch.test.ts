@@ -1,14 +1,12 @@
 /** When an epoch releases the answer to a read. */
 import { expect, test } from 'bun:test'
-import { hiddenRangesVersion } from '../../../src/redis/data/ordered-rows.ts'
 import { trialWork } from '../../../src/redis/data/work.ts'
 import { Epoch, type EpochDeps, type ThreadEvents } from '../../../src/redis/replication/epoch.ts'
-import { pauseVersion } from '../../../src/redis/replication/messages.ts'
 import type { RedisDb } from '../../../src/store/redis/db.ts'
 import { noBatch } from '../../../src/store/redis/entry.ts'
 import { limits } from './executor.ts'
 
-function openEpoch(clusterVersion = pauseVersion) {
+function openEpoch() {
   const position = { index: 1, epoch: 1, leader: 1, sequence: 0, nowMs: 0, hash: 0n }
   const reads: Parameters<EpochDeps['member']['read']>[0][] = []
   const proposals: Parameters<EpochDeps['member']['propose']>[1][] = []
@@ -19,7 +17,7 @@ function openEpoch(clusterVersion = pauseVersion) {
     timers.add(timer)
     return () => void timers.delete(timer)
   }
-  const started = { passes: 0, mayHideRanges: undefined as boolean | undefined }
+  const started = { passes: 0 }
   let nowMs = 0
   let thread: ThreadEvents | undefined
   const deps: EpochDeps = {
@@ -35,14 +33,12 @@ function openEpoch(clusterVersion = pauseVersion) {
     trialWork,
     apps: () => new Map(),
     spareBytes: () => 0,
-    clusterVersion: () => clusterVersion,
     onFault: reportError,
     startThread: (_, events) => {
       thread = events
       return {
-        post: ({ mayHideRanges }) => {
+        post: () => {
           started.passes++
-          started.mayHideRanges = mayHideRanges
         },
         adopt: () => {},
         runLong: () => {},
@@ -112,15 +108,4 @@ test('reads get no earlier time than a pass saw, although the wall clock has gon
   const { epoch, endPass } = openEpoch()
   endPass(0, '', 'time', 5000)
   expect(epoch.nowMs).toBe(5000)
-})
-
-test('the executor hides ranges only once every member understands them', () => {
-  const versions = [hiddenRangesVersion - 1, hiddenRangesVersion]
-  const told = versions.map(version => {
-    const { started, endPass, waitBriefly } = openEpoch(version)
-    endPass(0, '', '')
-    waitBriefly()
-    return started.mayHideRanges
-  })
-  expect(told).toEqual([false, true])
 })

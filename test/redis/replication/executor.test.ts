@@ -47,13 +47,6 @@ test('replies wait for a node without room, but not those of other nodes and app
   expect([answered(gets), answered([reader])]).toEqual([6, 1])
 })
 
-test('nodes of an older version are not paused', () => {
-  const { pauses, run } = openExecutor({ isUpgraded: false })
-  run('a', `SET page ${'x'.repeat(mib)}`)
-  expect(run('a', 'MGET page page page page page')).toHaveLength(1)
-  expect([run('a', 'EXISTS page'), pauses]).toEqual([[':1\r\n'], []])
-})
-
 test('a batch still runs after its client has left, but not after its stream has ended', () => {
   const { post, send, run } = openExecutor()
   for (const line of ['SET left 1', 'BLPOP list 0'])

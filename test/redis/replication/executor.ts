@@ -30,15 +30,13 @@ const engines = new ScriptEngines()
 type Line = string | readonly string[]
 
 export interface ExecutorOptions extends Partial<EpochStart> {
-  readonly isUpgraded?: boolean
-  readonly mayHideRanges?: boolean
   /** Gets the effects of each entry. */
   readonly stored?: RedisMedium
   readonly checkpoint?: () => void
 }
 
 export function openExecutor(options: ExecutorOptions = {}) {
-  const { isUpgraded = true, stored = new RedisMedium(), checkpoint, ...start } = options
+  const { stored = new RedisMedium(), checkpoint, ...start } = options
   const clock = { ms: 0 }
   const faults: unknown[] = []
   const replies = new Map<number, readonly string[]>()
@@ -110,15 +108,12 @@ export function openExecutor(options: ExecutorOptions = {}) {
     const longResults =
       given.longResults ??
       longInputs.splice(0).map(input => runLong(input, { ...ports, checkpoint }, engines))
-    const flags = { isUpgraded, isPartial: false, spareBytes: 2 ** 30, isWriteBehind: false }
+    const flags = { isPartial: false, spareBytes: 2 ** 30, isWriteBehind: false }
     const output = executor.pass({
       messages,
       apps,
       longResults,
       durableSequence: -1,
-      mayPageStrings: isUpgraded,
-      mayHideRanges: options.mayHideRanges ?? isUpgraded,
-      mayContinue: isUpgraded,
       ...flags,
       ...given,
     })

@@ -8,7 +8,6 @@ import { encodeOperation, readAnswer } from '../../../src/redis/replication/mess
 import { Reader } from '../../../src/store/redis/codec.ts'
 import type { RedisDb } from '../../../src/store/redis/db.ts'
 import { decodeRedisEntry, forEachEffect, noBatch } from '../../../src/store/redis/entry.ts'
-import { commandVersion } from '../../../src/store/state/codec.ts'
 import { seeded } from '../../seed.ts'
 import { RedisMedium } from '../../sim/redis-medium.ts'
 import { limits } from './executor.ts'
@@ -73,7 +72,6 @@ function openLeader({ allowsInline = true, appBytes = limits.appBytes } = {}) {
     trialWork: { ...trialWork, writtenRows: 500 },
     apps: () => apps,
     spareBytes: () => world.spareBytes,
-    clusterVersion: () => commandVersion,
   }
   const epoch = new Epoch(deps, () => {})
   const hello = { epoch: 1, stream: 1, isFence: false }

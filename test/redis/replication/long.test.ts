@@ -67,7 +67,7 @@ test('with the real limits, a transaction returns and removes more than an entry
 })
 
 test('with the real limits, one command trims more members than an entry holds', () => {
-  const { run } = openExecutor({ mayHideRanges: false })
+  const { run } = openExecutor({ trialWork: { ...trialWork, removedMembers: Infinity } })
   // A member is in the keys of two rows.
   const count = Math.ceil((1.2 * entryWork.writtenBytes) / 600)
   const pairs = Array.from({ length: count + 3 }, (_, at) => `${at} ${`${at}`.padEnd(300, 'v')}`)
@@ -172,7 +172,6 @@ test('a committed slice that cannot be read stops only its app', () => {
 })
 
 test.each([
-  ['beside older nodes', { isUpgraded: false }, 99 * mib, /^-ERR the request writes more/],
   [
     'far beyond the quota',
     { limits: { ...limits, appBytes: 2 * mib } },

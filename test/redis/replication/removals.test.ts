@@ -19,16 +19,16 @@ test.each([
   ['short', trialWork],
   ['long', { ...trialWork, steps: 100 }],
 ])('each new leader goes on with the sweep after a %s removal', (_, trialWork) => {
-  const besideOlder = openTrimmed({ trialWork, mayHideRanges: false })
-  expect(hasHiddenRows(besideOlder.stored.rows)).toBe(false)
+  const unhidden = openTrimmed({ trialWork: { ...trialWork, removedMembers: Infinity } })
+  expect(hasHiddenRows(unhidden.stored.rows)).toBe(false)
   const { stored } = openTrimmed({ trialWork })
   let leaders = 0
   for (; hasHiddenRows(stored.rows); leaders++) {
     const { run, faults } = openExecutor({ stored })
-    expect([run('a', read), faults]).toEqual([besideOlder.run('a', read), []])
+    expect([run('a', read), faults]).toEqual([unhidden.run('a', read), []])
   }
   expect(leaders).toBeGreaterThan(5)
-  expect(stored.rows).toEqual(besideOlder.stored.rows)
+  expect(stored.rows).toEqual(unhidden.stored.rows)
 })
 
 test('the sweep of a watched key does not abort a transaction', () => {

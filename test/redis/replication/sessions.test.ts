@@ -59,16 +59,6 @@ test('a call that ends early after a long reply ends the calls behind it', () =>
   expect(replies.map(each => each?.length)).toEqual([1, 0])
 })
 
-test('beside older nodes, reads go to the leader too, in one batch at a time', () => {
-  const { connect, turn, batches, node } = openSessions()
-  node.isUpgraded = false
-  const { call } = connect()
-  call('GET k')
-  call('GET k')
-  turn()
-  expect(batches().map(({ link }) => link)).toEqual([undefined])
-})
-
 test('answers to a continued batch may come in any order and twice, and nothing is resent', () => {
   const { connect, turn, batches, answerPart } = openSessions()
   const { call, replies } = connect()

@@ -21,7 +21,7 @@ export function openSessions(...lines: string[]) {
   const timers: (() => void)[] = []
   const sent: string[] = []
   const reads: ReadDone[] = []
-  const node = { isUpgraded: true, hasRoom: true }
+  const node = { hasRoom: true }
   let listener: RedisListener = () => {}
   let back: Channel | undefined
   let stream = 0
@@ -65,7 +65,6 @@ export function openSessions(...lines: string[]) {
       hasRoom: () => node.hasRoom,
       onFault: reportError,
     }),
-    mayOverlap: () => node.isUpgraded,
     connect: (_nodeId, given) => {
       back = given
       return { send: message => void sent.push(message), close: () => {} }

@@ -71,47 +71,11 @@ test('a value that is newer than its setting needs its own version', () => {
 test('removing a setting, or sending back what was read, needs no version', () => {
   expect(newer(annotate({ 'fnd.io/attempts': '3', 'fnd.io/async': '""' }))).toEqual([])
   expect(newer(annotate({ 'fnd.io/attempts': '4' }))).toEqual(['the setting fnd.io/attempts: 5'])
-  const move = (source: string) =>
-    newer({ type: 'trigger.update', id: 'T', atMs: 1, patch: { source } })
-  expect(move('/users/:id')).toEqual([])
-  expect(move('/people/:id')).toEqual(['the path pattern /people/:id: 5'])
 })
 
 test('the commands within a batch are checked', () => {
   const fn = { ...oldFn, image: 'new', annotations: { 'fnd.io/schedule.daily': '{}' } }
   const batch: Command = { type: 'batch', commands: [{ type: 'fn.create', fn }] }
-  expect(newer(batch)).toEqual(['several changes in one step: 4', 'schedules: 5'])
+  expect(newer(batch)).toEqual(['the command batch: 4', 'schedules: 5'])
   expect(newImagesOf(batch, { ...objects, wantedFiles: () => [] })).toEqual(['new'])
-})
-
-test('a schedule that an older node would misread or refuse needs version 6', () => {
-  const versionOf = (fields: object) =>
-    newer(annotate({ 'fnd.io/schedule.a': JSON.stringify({ cron: '@daily', ...fields }) }))[0]?.at(
-      -1,
-    )
-  const known = [{}, { zone: 'UTC', body: { path: '/' } }]
-  const added = [{ path: '/' }, { overlap: 'skip' }, { paused: true }, { body: 'x'.repeat(512) }]
-  expect([...known, ...added].map(versionOf).join('')).toBe('556666')
-})
-
-test('a list of hosts and a wildcard need a newer version than one host', () => {
-  const none = { app: () => undefined, fn: () => undefined, trigger: () => undefined }
-  const versionOf = (host: unknown) => {
-    const patch = { annotations: { 'fnd.io/host': JSON.stringify(host) } }
-    const features = featuresOf({ type: 'trigger.update', id: 'T', atMs: 1, patch }, none)
-    return Math.max(...features.map(({ since }) => since))
-  }
-  expect(['a.example', '*.a.example', ['a.example']].map(versionOf)).toEqual([5, 6, 6])
-})
-
-test('a CPU limit needs a newer version for a bundle than for an image', () => {
-  const limit = (image: string, text: string): Command => ({
-    type: 'fn.update',
-    id: 'F',
-    atMs: 1,
-    patch: { image, annotations: { 'fnd.io/cpus': text } },
-  })
-  expect(newer(limit('nginx', '500'))).toEqual(['the setting fnd.io/cpus: 5'])
-  expect(newer(limit('bundle:a', '500'))).toContainEqual(expect.stringMatching(/CPU limit.*: 7$/))
-  expect(newer(limit('bundle:a', '""'))).toEqual([])
 })

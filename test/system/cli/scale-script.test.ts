@@ -7,7 +7,7 @@ import { Glob } from 'bun'
 import { scaleApi } from '../../../src/api/cluster/scale.ts'
 import type { ScaleReport } from '../../../src/status/scale.ts'
 import { ClusterFixture } from '../../api/cluster-fixture.ts'
-import { openApi, token } from '../../api/harness.ts'
+import { openApi, serveApi, token } from '../../api/harness.ts'
 import { bareEnv, cliBinary } from '../../cli/run-cli.ts'
 
 function findScripts(): string[] {
@@ -36,11 +36,7 @@ test('the script adds and removes nodes as the autoscaling hint says', async () 
     missing: [{ id: 3, name: 'n3' }],
   }
   await using api = await openApi({ cluster, features: [scaleApi(async () => scale)] })
-  await using listener = Bun.serve({
-    port: 0,
-    hostname: '127.0.0.1',
-    fetch: request => api.app.fetch(request),
-  })
+  await using listener = serveApi(api)
   const dir = mkdtempSync(join(tmpdir(), 'fnd-scale-script-'))
   try {
     symlinkSync(cliBinary, join(dir, 'fnd'))

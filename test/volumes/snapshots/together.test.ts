@@ -1,5 +1,4 @@
 import { afterEach, beforeEach, expect, jest, test } from 'bun:test'
-import { snapshotMethod } from '../../../src/volumes/snapshots/methods.ts'
 import { FakeApp, pass } from './fake-app.ts'
 
 beforeEach(() => void jest.useFakeTimers())
@@ -91,19 +90,6 @@ test('two groups that overlap do not wait for each other', async () => {
   await pass(5)
   expect(app.seen('record')).toHaveLength(5)
   await Promise.all(takings)
-})
-
-test('an older node is asked for one volume at a time, servers first', async () => {
-  using app = await FakeApp.start({ app: 2, db: 2 })
-  app.calls[1] = snapshotMethod.serve(({ name, reason }) =>
-    app.homeOf(name.slice(5)).snapshot(reason),
-  )
-  const taking = takeAll(app)
-  await pass(5)
-  expect([await taking, app.seen('record')]).toEqual([
-    ['ok', 'ok'],
-    ['db', 'app'],
-  ])
 })
 
 test('a job starts beside another that waits for it, even while a copy is waiting', async () => {

@@ -43,6 +43,7 @@ export function prepareWantedFiles(tx: Tx, command: Command): (() => void) | und
   const steps = stepsIn(command)
   const fnIds = new Set([...steps.flatMap(fnIdOf), ...(command.rollout?.fnIds ?? [])])
   const setting = steps.filter(step => step.type === 'files.set')
+  // The version is compared only for the replay of old entries.
   if (fnIds.size + setting.length === 0 || clusterVersionOf(tx) < wantedFilesSince) return undefined
   const touched = Array.from(fnIds, id => ({ id, before: serviceOf(tx, id) }))
   const replaced = new Map(setting.map(({ appId }) => [appId, findWantedFiles(tx, appId, '')]))

@@ -93,6 +93,7 @@ export function putRecord(tx: Tx, appId: string, record: DeployRecord): void {
 export function dropOldRecords(tx: Tx, appId: string): void {
   const all = recordsOf(tx, appId)
   const withFiles = all.find(one => one.files !== undefined)
+  // The version is compared only for the replay of old entries.
   const spared = clusterVersionOf(tx) < deployAttemptsSince ? [] : keptDespiteFailures(all)
   const isDropped = (one: DeployRecord) => one !== lastEffectiveOf(all) && !spared.includes(one)
   for (const record of all.slice(recordsKept).filter(isDropped)) {

@@ -45,7 +45,7 @@ export const deletedFns = { tables, damage, rules: {}, queries }
 
 /** Call it while the rows of the function and its app still exist. */
 export function recordDeletedFn(tx: Tx, id: string): void {
-  // Older nodes record nothing, and all replicas must hold the same rows.
+  // Only for the replay of old entries, which recorded nothing.
   if (clusterVersionOf(tx) < since) return
   const row = tx.get(
     `SELECT apps.name AS app_name, fns.name, fns.annotations

@@ -44,6 +44,7 @@ export function withNextRun(tx: Tx, type: string, fnId: string, apply: () => App
   const applied = apply()
   if (before === undefined || !isFinished(before) || !applied.outcome.ok) return applied
   const after = findFn(tx, fnId)
+  // The version is compared only for the replay of old entries.
   if (after === undefined || clusterVersionOf(tx) < finishesSince) return applied
   if (type === 'fn.update' && staysFinished(before, after)) return applied
   // The count gives the run a spec of its own, which no node remembers as finished.

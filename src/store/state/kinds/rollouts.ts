@@ -37,7 +37,7 @@ const restartShape = {
 }
 
 export const rolloutsSince = 7
-export const workerRolloutsSince = 8
+const workerRolloutsSince = 8
 /** From this command version on, a service can be finished. */
 export const finishesSince = 11
 /** From this command version on, a rollout records which version serves meanwhile. */
@@ -145,6 +145,7 @@ function snapshotOf(tx: Tx, fnId: string) {
   const fn = findFn(tx, fnId)
   const app = fn && findApp(tx, fn.appId)
   if (fn === undefined || app === undefined) return undefined
+  // The version is compared only for the replay of old entries.
   if (isFinished(fn) && clusterVersionOf(tx) >= finishesSince) return undefined
   const { image, memoryMb, config, annotations } = fn
   const redis = findRedisApp(tx, app.id)
@@ -157,6 +158,7 @@ function snapshotOf(tx: Tx, fnId: string) {
     syslogUrl: app.syslogUrl,
     restarts: restartsOf(tx, fnId),
     ...(redis && { redis: identityOfSealed(redis.sealed) }),
+    // The version is compared only for the replay of old entries.
     ...(clusterVersionOf(tx) >= servingVersionSince && { version: currentNumberOf(tx, fnId) }),
   }
   return { fnId, previous, secrets: secretsFor(tx, app.id, fnId) }
@@ -172,6 +174,7 @@ function currentNumberOf(rows: Rows, fnId: string): number {
  * Call it before the update, and the function that it returns afterwards.
  */
 export function prepareScheduleUpdate(tx: Tx, fnId: string): (() => Change[]) | undefined {
+  // The version is compared only for the replay of old entries.
   if (clusterVersionOf(tx) < servingVersionSince) return undefined
   const rollout = findRollout(tx, fnId)
   if (rollout === undefined) return undefined

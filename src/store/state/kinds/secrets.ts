@@ -50,7 +50,7 @@ export const isPlannedFn = is.object({
 })
 
 /** From this command version on, a batch can change secrets, and a whole env file fits a scope. */
-export const deployedSecretsSince = 10
+const deployedSecretsSince = 10
 
 export type SecretsCommand = SecretsUpdate & { readonly type: 'secrets.update' }
 type SecretsUpdate = is.Fields<typeof updateShape>
@@ -151,6 +151,7 @@ function writeSecrets(tx: Tx, app: App, command: SecretsUpdate): Applied {
   for (const name of new Set(unset)) if (!after.delete(name)) return conflict('secret-not-found')
   for (const [name, sealed] of Object.entries(set)) after.set(name, sealed)
   const length = [...after.values()].reduce((sum, sealed) => sum + sealed.length, 0)
+  // The version is compared only for the replay of old entries.
   const countMax = clusterVersionOf(tx) >= deployedSecretsSince ? secretsMax : earlierSecretsMax
   if (after.size > countMax || length > sealedLengthMax) return conflict('secrets-too-many')
   updateVersionSecrets(tx, command, former)

@@ -143,7 +143,7 @@ function triggerClash(tx: Tx, trigger: Trigger): ErrorCode | undefined {
 function isSourceTaken(tx: Tx, trigger: Trigger): boolean {
   const others = othersAtSource(tx, trigger)
   if (others.length === 0) return false
-  // Older nodes refuse a second trigger at a source, and replaying an older log must do the same.
+  // Only for the replay of old entries, which refused a second trigger at a source.
   if (clusterVersionOf(tx) < sharedSourcesSince) return true
   return others.some(other => methodsOverlap(other.annotations, trigger.annotations))
 }

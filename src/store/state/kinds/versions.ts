@@ -176,13 +176,13 @@ export const versions = { tables, damage, rules, queries }
 /** Fn's tools deploy by an update of the image, which therefore makes a version too. */
 export function isDeploy(tx: Tx, { id, patch }: Update<FnPatch>): boolean {
   if (patch.image === undefined || patch.image === findFn(tx, id)?.image) return false
-  // Older nodes store no versions, and all replicas must number them identically.
+  // Only for the replay of old entries, which stored no versions.
   return clusterVersionOf(tx) >= since
 }
 
 export function mayReachRollout(tx: Tx, id: string): boolean {
   if (tx.get('SELECT 1 FROM versions WHERE fn_id = ?', id) === undefined) return false
-  // Older nodes update the current version only, and all replicas must do the same.
+  // Only for the replay of old entries, which updated the current version alone.
   return clusterVersionOf(tx) >= 6
 }
 
@@ -297,6 +297,7 @@ function makeCurrent(tx: Tx, fn: Fn, version: number): Fn {
 }
 
 function keepsStartSettings(tx: Tx): boolean {
+  // The version is compared only for the replay of old entries.
   return clusterVersionOf(tx) >= startSettingsSince
 }
 
