@@ -13,12 +13,10 @@ import {
   appNetworkSince,
   isolatedSetting,
   serviceNamesMarker,
-  withoutMarker,
 } from '../../model/network/app-network.ts'
 import { allowHostSetting, allowHostSince } from '../../model/network/host-access.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { hostSetting, shareHostSetting } from '../../model/routing/hosts.ts'
-import { openInvokeSetting, withoutOpenInvoke } from '../../model/routing/open-invoke.ts'
 import { patternError } from '../../model/routing/patterns.ts'
 import { isScheduleKey, replacingSchedule } from '../../model/schedules/schedule.ts'
 import { withSharedPortMarker } from '../../model/services/visitors.ts'
@@ -41,6 +39,7 @@ import {
   storedInvokeKey,
 } from '../../model/settings/settings.ts'
 import type { AppPatch, FnPatch, TriggerPatch } from '../../store/state/commands.ts'
+import { countAnnotations } from '../../store/state/patch.ts'
 import { checkHostClaim, type HostClaimDeps, hostClashMessage } from './host-claim.ts'
 import { derivedKeys, parseTime } from './json.ts'
 
@@ -174,11 +173,9 @@ function validateAnnotations(
     checkAnnotation(kind, key, text)
     merged.set(key, text)
   }
-  merged.delete(serviceNamesMarker)
-  merged.delete(openInvokeSetting)
+  const count = countAnnotations([...merged.keys()])
   refuseIf(
-    merged.size > annotationsMax &&
-      merged.size > Object.keys(withoutOpenInvoke(withoutMarker(old))).length,
+    count > annotationsMax && count > countAnnotations(Object.keys(old)),
     'annotation-too-many',
     'annotations',
   )

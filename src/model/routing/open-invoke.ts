@@ -1,6 +1,6 @@
 /** Decides whether anyone may call a function by its id, as in Fn. Pure. */
 
-import type { Annotations, Fn } from '../objects.ts'
+import type { Fn } from '../objects.ts'
 
 export const openInvokeSetting = 'fnd.io/open-invoke'
 export const openInvokeSince = 13
@@ -20,9 +20,4 @@ export function looksCreatedByFn({ image, annotations }: Fn): boolean {
   const isTrace = (key: string) =>
     /^(?:fnd-deploy\/|fnd\.io\/(?:digest|layers|commands|route)$)/.test(key)
   return !image.startsWith('bundle:') && !Object.keys(annotations).some(isTrace)
-}
-
-/** Fn's limit on the number of annotations leaves out the one that fnd adds for Fn's clients. */
-export function withoutOpenInvoke({ [openInvokeSetting]: _, ...others }: Annotations): Annotations {
-  return others
 }

@@ -4,10 +4,10 @@
  */
 
 import * as is from '../../base/shape.ts'
-import { withoutMarker } from '../../model/network/app-network.ts'
+import { isolatedSetting, serviceNamesMarker } from '../../model/network/app-network.ts'
 import { allowHostSetting } from '../../model/network/host-access.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
-import { withoutOpenInvoke } from '../../model/routing/open-invoke.ts'
+import { openInvokeSetting } from '../../model/routing/open-invoke.ts'
 import type { Applied } from './applied.ts'
 import { sortedMap } from './rows.ts'
 
@@ -78,10 +78,17 @@ function merge(
   return isChanged ? Object.fromEntries(fields) : old
 }
 
-/** What a migration writes must not take an object over the limit. */
-export function hasTooManyAnnotations(annotations: Strings): boolean {
-  const keys = Object.keys(withoutOpenInvoke(withoutMarker(annotations)))
-  return keys.filter(key => key !== allowHostSetting).length > annotationsMax
+/** The server writes these by itself, so they must not take an object over the limit. */
+const uncounted: readonly string[] = [serviceNamesMarker, openInvokeSetting, allowHostSetting]
+
+/** The same holds for `isolated`, except where the replay of an old entry `countsIsolated`. */
+export function countAnnotations(keys: readonly string[], countsIsolated = false): number {
+  return keys.filter(key => (key === isolatedSetting ? countsIsolated : !uncounted.includes(key)))
+    .length
+}
+
+export function hasTooManyAnnotations(annotations: Strings, countsIsolated = false): boolean {
+  return countAnnotations(Object.keys(annotations), countsIsolated) > annotationsMax
 }
 
 /** Compares maps by identity, which `merge` keeps when it changes nothing. */

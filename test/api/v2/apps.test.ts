@@ -176,7 +176,7 @@ describe('annotations', () => {
   test('an update counts old and new keys together', async () => {
     const keys = (from: number, to: number) =>
       Object.fromEntries(Array.from({ length: to - from }, (_, at) => [`k${from + at}`, 1]))
-    const { id } = await create({ annotations: { ...keys(0, 59), ...isolated } })
+    const { id } = await create({ annotations: keys(0, 60) })
     const response = await api.call('PUT', `/v2/apps/${id}`, { annotations: keys(60, 101) })
     expect(response.body.code).toBe('annotation-too-many')
     const swap = { ...keys(60, 101), k0: '' }

@@ -132,6 +132,7 @@ const samples: Readonly<Record<string, Samples>> = {
     invalid: [...numbers(-2, 3_600_001), ['1h30m', 5_400_000]],
   },
   private: { valid: [['true', true]], invalid: texts('maybe') },
+  'open-invoke': { valid: [['true', true]], invalid: texts('maybe') },
   'rate-limit': { valid: texts('100/s', '600/m', '1/h'), invalid: texts('10', '0/s', '1/d') },
   'rate-limit-by': {
     valid: texts('address', 'token', 'header:X-Key'),

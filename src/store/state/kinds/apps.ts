@@ -14,7 +14,7 @@ import {
   unchanged,
   updateShape,
 } from '../patch.ts'
-import { type Page, pageOf, type Rows, sortedMap, type Tx } from '../rows.ts'
+import { clusterVersionOf, type Page, pageOf, type Rows, sortedMap, type Tx } from '../rows.ts'
 import { recordDeletedFn } from './deleted-fns.ts'
 
 export type AppCommand = CommandOf<typeof rules>
@@ -57,6 +57,11 @@ const damage: DamagePolicies<typeof tables> = {
 
 export const apps = { tables, damage, rules, queries }
 
+function isOverLimit(tx: Tx, { annotations }: App): boolean {
+  // Only for the replay of old entries, and for the nodes of the last release.
+  return hasTooManyAnnotations(annotations, clusterVersionOf(tx) < 13)
+}
+
 function createApp(tx: Tx, given: App): Applied {
   const app: App = {
     ...given,
@@ -69,7 +74,7 @@ function createApp(tx: Tx, given: App): Applied {
   if (tx.get('SELECT 1 FROM apps WHERE name = ? OR id = ?', app.name, app.id) !== undefined) {
     return conflict('app-exists')
   }
-  if (hasTooManyAnnotations(app.annotations)) return conflict('annotation-too-many')
+  if (isOverLimit(tx, app)) return conflict('annotation-too-many')
   columns.insert(tx, app)
   return appChanged(app)
 }
@@ -79,7 +84,7 @@ function updateApp(tx: Tx, { id, atMs, patch }: Update<AppPatch>): Applied {
   if (old === undefined) return conflict('app-not-found')
   if (patch.name !== undefined && patch.name !== old.name) return conflict('app-name-immutable')
   const merged = patchedApp(old, patch)
-  if (hasTooManyAnnotations(merged.annotations)) return conflict('annotation-too-many')
+  if (isOverLimit(tx, merged)) return conflict('annotation-too-many')
   if (isSame(old, merged)) return unchanged(old)
   const app = { ...merged, updatedMs: atMs }
   updateRow(tx, app)
