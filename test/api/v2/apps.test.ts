@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { ownCommandVersion } from '../../../src/store/state/codec.ts'
 import { type Harness, openApi } from '../harness.ts'
 
 let api: Harness
@@ -173,7 +174,8 @@ describe('annotations', () => {
     expect((await create({ annotations })).annotations).toEqual({ ...annotations, ...isolated })
   })
 
-  test('an update counts old and new keys together', async () => {
+  test('an update counts old and new keys together, but not the default settings', async () => {
+    await api.store.state.propose({ type: 'cluster.version', version: ownCommandVersion })
     const keys = (from: number, to: number) =>
       Object.fromEntries(Array.from({ length: to - from }, (_, at) => [`k${from + at}`, 1]))
     const { id } = await create({ annotations: keys(0, 60) })
