@@ -112,6 +112,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'cluster/full-disk',
     'cluster/recover',
     'upgrade/promises',
+    'upgrade/migration',
   ],
   systemd: ['system/service/'],
   tls: ['system/tls/', 'recipes/domain'],
