@@ -10,12 +10,12 @@
 import { existsSync, lstatSync, readdirSync, realpathSync, type Stats, statSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { CliError } from '../base/cli-error.ts'
+import type { DroppedRule } from '../model/manifests/dropped-rule.ts'
 import type { BundleManifest, Manifest } from '../model/manifests/manifest.ts'
 import { bundleFilesMax } from '../model/objects.ts'
 import { hasPermissionFlag } from '../model/services/permission-flag.ts'
 import { bundledPreload } from '../runtime/fixes/names.ts'
 import { preloadSource } from '../runtime/fixes/source.ts'
-import type { DroppedRule } from './access-rules/rule.ts'
 import { filesIn, isDataDir } from './files.ts'
 import { findLauncher, launchOf } from './launch.ts'
 import { checkAddons } from './native/v8.ts'
@@ -71,7 +71,7 @@ export interface BundleContent<M = Exclude<BundleManifest, { kind: 'image' | 'fi
   readonly schedules?: readonly DeclaredSchedule[]
   /** Native code for other platforms than the server's, which may explain a failed start. */
   readonly misfits?: readonly Misfit[]
-  /** An access rule of another platform, which fnd would not apply. */
+  /** An access rule of another platform, which fnd would not apply. The manifest has it too. */
   readonly droppedRule?: DroppedRule | undefined
   /** Notes for the user. */
   readonly notes?: readonly string[]

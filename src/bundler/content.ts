@@ -9,7 +9,7 @@ import type { LeftOutReason } from './directory/rules.ts'
 import type { IgnoreOptions } from './ignore-rules.ts'
 import type { NativeOptions } from './native/misfits.ts'
 import { type Overrides, withOverrides } from './overrides.ts'
-import { isWithin } from './platform.ts'
+import { isWithin, relativePath } from './platform.ts'
 import { unreadPm2Text } from './pm2.ts'
 import {
   asksForFunction,
@@ -58,7 +58,7 @@ export async function buildBundleContent(
       mode.dir === '.' && { modeReason: 'no start command' }
     const notes = [describeMode(mode), ...(site.notes ?? [])]
     const content = withOverrides({ ...site, ...guessed, notes }, options)
-    return withFindings(join(path, mode.dir), content)
+    return withFindings(join(path, mode.dir), content, path)
   }
   const unreadPm2 = unreadPm2Text(path, mode, facts)
   let content: BundleContent
@@ -87,14 +87,26 @@ export async function buildBundleContent(
   const detected = isDetected && { modeReason: mode.reason }
   const { withNativeCheck } = await import('./native/misfits.ts')
   const chosen = withOverrides({ ...content, ...detected, notes }, options)
-  return withNativeCheck(await withFindings(path, chosen), options)
+  return withNativeCheck(
+    await withFindings(path, chosen, stat.isDirectory() ? path : dirname(path)),
+    options,
+  )
 }
 
-/** Adds what the files of other platforms say about the content. */
-async function withFindings(path: string, given: BundleContent): Promise<BundleContent> {
+/** Adds what the files of other platforms say about the content. `dir` is the deployed directory. */
+async function withFindings(
+  path: string,
+  given: BundleContent,
+  dir: string,
+): Promise<BundleContent> {
   const { findDroppedRule } = await import('./access-rules/find.ts')
   const content = await withDockerIgnore(path, given)
-  return { ...content, droppedRule: findDroppedRule(path, content) }
+  const droppedRule = findDroppedRule(path, content)
+  if (droppedRule === undefined) return content
+  // A bundle's hash must not depend on where the project is.
+  const file = relativePath(realpathSync(dir), droppedRule.file)
+  const manifest = { ...content.manifest, droppedRule: { ...droppedRule, file } }
+  return { ...content, manifest, droppedRule }
 }
 
 async function withDockerIgnore(path: string, content: BundleContent): Promise<BundleContent> {

@@ -8,6 +8,7 @@ import { allowedApps } from './allowed-apps.ts'
 import { endedCanary, endingSteps, oneVersion } from './canaries.ts'
 import { memoryLimit, replacedPort, restrictsContainer } from './containers.ts'
 import { databaseRestarts } from './database-restarts.ts'
+import { fetchPublishedBundles, keepsDroppedRulesClosed } from './dropped-rules.ts'
 import type { FileReview } from './files.ts'
 import {
   changedMounts,
@@ -38,6 +39,7 @@ const limits: readonly Rule[] = [
   runsOnNode,
   honoursPermissionFlag,
   separatesContainer,
+  keepsDroppedRulesClosed,
 ]
 
 const rules: readonly Rule[] = [
@@ -88,6 +90,7 @@ export function rulesWith(
     preview: all => [...all.flatMap(replacedVolumes), ...restartsOf(all)],
     reviewUnchanged: async app => (survey ? networkNotices(app, [], facts, survey) : []),
     async review(all, author) {
+      await fetchPublishedBundles(all, facts)
       const notices: Notice[] = []
       const own = { ...facts, undoesDeploy: author.deployMark?.undoes !== undefined }
       for (const rule of rules) for (const one of all) notices.push(...rule(one, own))

@@ -1,6 +1,8 @@
 /** Finds an access rule of another platform that a bundle would be served without. */
+
 import { realpathSync } from 'node:fs'
 import { dirname, join, posix, resolve } from 'node:path'
+import type { DroppedRule } from '../../model/manifests/dropped-rule.ts'
 import { siteDir } from '../../model/manifests/site.ts'
 import type { BundleContent, BundleFile } from '../bundle.ts'
 import { textAt } from '../files.ts'
@@ -9,7 +11,7 @@ import { commandsReachedFrom } from '../service/commands.ts'
 import { statOf } from '../trace/references.ts'
 import { gatewayFiles, gatewayFilesOfService } from './gateways.ts'
 import { cloudflareRules, edgeRules, middlewareAbove, routesOfFunction } from './middleware.ts'
-import type { DroppedRule, Served } from './rule.ts'
+import type { Served } from './rule.ts'
 import { directoryRules, hostRules, unappliedRules } from './site-config.ts'
 
 /** `path` is the deployed file or directory, or the directory that a site serves. */

@@ -1,20 +1,14 @@
 /** Finds code that a platform would run in front of a site or a function, and that fnd does not. */
+
 import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import type { DroppedRule } from '../../model/manifests/dropped-rule.ts'
 import { textAt } from '../files.ts'
 import { relativePath } from '../platform.ts'
 import { routeOf } from '../schedules.ts'
 import { isCode, readSource } from '../trace/source.ts'
 import { parseConfig } from '../wrangler.ts'
-import {
-  codeFilesAt,
-  type DroppedRule,
-  dirsAbove,
-  isFile,
-  namesIn,
-  ruleFor,
-  type Served,
-} from './rule.ts'
+import { codeFilesAt, dirsAbove, isFile, namesIn, ruleFor, type Served } from './rule.ts'
 import { itemsOf } from './site-config.ts'
 
 /** A browser's preflight request gets no content, so the branch for it decides nothing. */

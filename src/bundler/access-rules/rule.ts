@@ -2,17 +2,8 @@
 import { readdirSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import type { DroppedRule } from '../../model/manifests/dropped-rule.ts'
 import { statOf } from '../trace/references.ts'
-
-/** A rule that another platform would enforce, and that the deployed code would lose. */
-export interface DroppedRule {
-  /** Absolute. */
-  readonly file: string
-  /** A path of a site that the rule protects. Undefined if it protects the code as a whole. */
-  readonly path?: string | undefined
-  /** How to keep the check, if there is a way. */
-  readonly fix?: string
-}
 
 /** The files that visitors could request. */
 export interface Served {

@@ -1,4 +1,5 @@
 /** Finds access rules in the configuration that web servers and hosts of static sites read. */
+
 import { join, posix } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import {
@@ -6,11 +7,12 @@ import {
   protectionsInHeaders,
   protectionsInRedirects,
 } from '../../http/site/protection.ts'
+import type { DroppedRule } from '../../model/manifests/dropped-rule.ts'
 import { headersFile, redirectsFile } from '../../model/manifests/site.ts'
 import { textAt } from '../files.ts'
 import { parseConfig } from '../wrangler.ts'
 import { findRestriction } from './htaccess.ts'
-import { type DroppedRule, dirsAbove, isFile, namesIn, ruleFor, type Served } from './rule.ts'
+import { dirsAbove, isFile, namesIn, ruleFor, type Served } from './rule.ts'
 
 /** The files of Apache and IIS apply to their own directory, and to those below it. */
 export function directoryRules(served: Served): DroppedRule[] {

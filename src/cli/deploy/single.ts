@@ -96,13 +96,14 @@ async function fromFiles(
   const { client, terminal } = session
   const { app, name } = options
   const existing = await findExisting(client, options)
-  const isForNode = isSetToNode(fnFieldsFrom(options).annotations, existing.fn?.annotations)
+  const sent = fnFieldsFrom(options).annotations
+  const isForNode = isSetToNode(sent, existing.fn?.annotations)
   const content = await buildBundleContent(path, {
     ...options,
     isForNode,
     projectDir: appDirAbove(path),
   })
-  refuseDroppedRule(content, fnFieldsFrom(options).annotations, existing.fn?.annotations)
+  refuseDroppedRule(content, sent, existing.fn?.annotations, existing.app?.annotations)
   for (const note of content.notes ?? []) terminal.note(note)
   const isSite = content.manifest.kind === 'static'
   if (isSite && /^(dist|build|out|public|_site)\/\1$/.test(`${app}/${name}`)) {

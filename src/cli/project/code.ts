@@ -326,7 +326,7 @@ async function bundleOf(job: CodeJob, path: string): Promise<BundleContent> {
   const content = await buildBundleContent(path, { ...codeOptionsOf(job, path), isForNode })
   // `--prune` removes a JWT key that the file does not state, but keeps `private`.
   const kept = stored ?? { [privateKey]: existing.fn?.annotations?.[privateKey] }
-  refuseDroppedRule(content, annotations, kept)
+  refuseDroppedRule(content, annotations, kept, existing.app?.annotations)
   // Exclude project files and the directories of other functions.
   const own = realpathSync(path)
   const others = (fn.fields.code === undefined ? funcFilesIn(own) : [])

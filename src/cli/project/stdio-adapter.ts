@@ -53,7 +53,7 @@ export default async request => {
 
 export function withStdioAdapter(bundle: BundleContent, isIron: boolean): BundleContent {
   if (isWholeApp(bundle.manifest)) return bundle
-  const { kind, entry, cwd } = bundle.manifest
+  const { kind, entry, cwd, droppedRule } = bundle.manifest
   const code = kind === 'module' ? adapter : adapter.replace('[process.execPath, ', '[')
   const source = `const { entry, isIron } = ${JSON.stringify({ entry, isIron })}${code}`
   return {
@@ -65,6 +65,7 @@ export function withStdioAdapter(bundle: BundleContent, isIron: boolean): Bundle
       takes: 'request',
       concurrency: 1,
       ...(cwd && { cwd }),
+      ...(droppedRule && { droppedRule }),
     },
     files: [
       ...bundle.files,

@@ -1,10 +1,5 @@
 import type { App, Fn } from '../../model/objects.ts'
-import {
-  isPrivate,
-  jwtKeySetting,
-  requiresInvokeKey,
-  spaSetting,
-} from '../../model/settings/settings.ts'
+import { requiresCredential, spaSetting } from '../../model/settings/settings.ts'
 
 /** Everything needed to serve one version of a static site. */
 export interface SiteSpec {
@@ -21,7 +16,6 @@ export function siteSpecOf(app: App, fn: Fn, hash: string): SiteSpec {
     hash,
     fn,
     isSpa: annotations[spaSetting] === 'true',
-    isPrivate:
-      isPrivate(annotations) || jwtKeySetting in annotations || requiresInvokeKey(app.annotations),
+    isPrivate: requiresCredential(app.annotations, annotations),
   }
 }

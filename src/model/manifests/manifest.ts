@@ -1,6 +1,7 @@
 import { FndError } from '../../base/errors.ts'
 import { areFileMounts, type FilesManifest, fileMountsMax } from '../images/mounted-files.ts'
 import type { ImageManifest } from '../images/stored-image.ts'
+import type { WithDroppedRule } from './dropped-rule.ts'
 import type { ServiceManifest } from './service.ts'
 import type { SiteManifest } from './site.ts'
 
@@ -16,7 +17,7 @@ export function isWholeApp(
 }
 
 /** The manifest of a function. */
-export interface Manifest {
+export interface Manifest extends WithDroppedRule {
   readonly version: 1
   /** `module`: JavaScript for fnd's own runtime. `program`: an executable that listens itself. */
   readonly kind: 'module' | 'program'
@@ -115,10 +116,19 @@ export function parseManifest(text: string): BundleManifest {
   }
   const fields = value as Record<string, unknown>
   if (fields.version !== 1) throw invalid('version must be 1')
-  if (fields.kind === 'static') return { version: 1, kind: 'static' }
   if (fields.kind === 'image') return imageFrom(fields)
   if (fields.kind === 'files') return filesFrom(fields)
-  return fields.kind === 'service' ? serviceFrom(fields) : functionFrom(fields)
+  const rule = droppedRuleFrom(fields)
+  if (fields.kind === 'static') return { version: 1, kind: 'static', ...rule }
+  return { ...(fields.kind === 'service' ? serviceFrom(fields) : functionFrom(fields)), ...rule }
+}
+
+function droppedRuleFrom({ droppedRule }: Record<string, unknown>): WithDroppedRule {
+  if (droppedRule === undefined) return {}
+  if (!isTextMap(droppedRule) || !droppedRule.file)
+    throw invalid('droppedRule must be an object of strings that has a file')
+  const { file, path, fix } = droppedRule
+  return { droppedRule: { file, ...(path && { path }), ...(fix && { fix }) } }
 }
 
 function imageFrom({ architecture }: Record<string, unknown>): ImageManifest {

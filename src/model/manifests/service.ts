@@ -1,6 +1,8 @@
 /** The manifest of a web service: a whole project, which is run by its own commands. */
 import { functionSettings } from '../settings/function-settings.ts'
-export interface ServiceManifest {
+import type { WithDroppedRule } from './dropped-rule.ts'
+
+export interface ServiceManifest extends WithDroppedRule {
   readonly version: 1
   readonly kind: 'service'
   /** The project's directory inside the bundle; absent: its root. */

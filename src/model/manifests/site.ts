@@ -1,5 +1,7 @@
+import type { WithDroppedRule } from './dropped-rule.ts'
+
 /** The manifest of a static site: files that the node serves itself. */
-export interface SiteManifest {
+export interface SiteManifest extends WithDroppedRule {
   readonly version: 1
   readonly kind: 'static'
 }

@@ -329,6 +329,11 @@ export function isPrivate(fnAnnotations: Annotations): boolean {
   return fnAnnotations[privateSetting] === 'true'
 }
 
+/** Whether every call of the function needs a token, a JWT or the invoke key of its app. */
+export function requiresCredential(ofApp: Annotations, ofFn: Annotations): boolean {
+  return isPrivate(ofFn) || jwtKeySetting in ofFn || requiresInvokeKey(ofApp)
+}
+
 export function requiresInvokeKey(appAnnotations: Annotations): boolean {
   return Object.hasOwn(appAnnotations, invokeKeySetting)
 }

@@ -87,7 +87,7 @@ export function openAccess(deps: {
   const isSandboxed = () => exec.driver.isolation().level === 'namespaces'
   const { nodeVersions } = deps
   const { secrets } = cluster
-  const facts = { state, bundles: store.bundles, secrets, isSandboxed, nodeVersions }
+  const facts = { state, bundles: cluster.replicator, secrets, isSandboxed, nodeVersions }
   const survey = openNetworkSurvey(cluster, deps.networks)
   const ports = { routes: store.routes, survey: openPortSurvey(cluster, deps) }
   const guard = new Guard({
