@@ -12,6 +12,7 @@ import type { Token } from '../store/state/kinds/tokens.ts'
 import { sessionPattern, sessionPrefix, signSession, verifySession } from './access/session-text.ts'
 import type { Validity } from './access/stream.ts'
 import type { Tokens } from './access/tokens.ts'
+import { isMonitoringPath } from './sides.ts'
 
 /** The caller of an admin request, by the credential that it presented. */
 export interface Identity {
@@ -30,6 +31,10 @@ const ofAdminToken: Identity = { name: 'fnd:admin', role: 'admin' }
 const ofJwt: Identity = { name: 'fnd:jwt', role: 'admin' }
 /** No credential, accepted because authentication is off (`--no-auth`). */
 const ofLocalProcess: Identity = { name: 'fnd:local', role: 'admin' }
+
+const scraperAdvice =
+  'create one that can only read with "fnd tokens create prometheus --role read", and send it as ' +
+  '"Authorization: Bearer <token>"'
 
 export interface AuthorizerOptions {
   /** Text for a token that is never rotated. Undefined when authentication is off. */
@@ -66,6 +71,8 @@ export class Authorizer {
       return ofLocalProcess
     }
     if (isFnlb) throw new FndError('unauthorized')
+    // A scraper stores its token, so it must not be pointed to the admin token.
+    if (isMonitoringPath(route)) throw new FndError('unauthorized', { detail: scraperAdvice })
     throw new FndError('unauthorized', {
       detail:
         `it is in the file ${tokenFile} of the server's data directory; send it as ` +

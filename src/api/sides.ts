@@ -17,6 +17,10 @@ export function isCallPath(path: string): boolean {
   return callPath.test(path)
 }
 
+export function isMonitoringPath(path: string): boolean {
+  return monitoringPath.test(path)
+}
+
 export function serves(side: Side, path: string): boolean {
   if (healthPath.test(path)) return true
   if (side === 'calls') return callPath.test(path) || signedCallPath.test(path)

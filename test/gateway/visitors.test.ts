@@ -145,6 +145,9 @@ test('metrics need a token that reads all apps, except directly from loopback', 
       (await fnd.send(token, line, undefined, headers)).status
     expect(await statusOf('', {})).toBe(200)
     expect(await statusOf('', proxied)).toBe(401)
+    const { text } = await fnd.send('', line, undefined, proxied)
+    expect(text).toContain('fnd tokens create prometheus --role read')
+    expect(text).not.toContain('admin.token')
     expect(await statusOf('', { 'x-forwarded-server': 'proxy' })).toBe(401)
     expect(await statusOf(one, proxied)).toBe(403)
     expect(await statusOf(all, proxied)).toBe(200)
