@@ -48,6 +48,13 @@ test.each([
   expect(results).toEqual(Array(6).fill('TypeError: fetch failed,ok'))
 })
 
+test('the cause of a refused file URL says how to read files', async () => {
+  const code = 'export default () => fetch(import.meta.url).catch(error => error.cause.message)'
+  using user = new Workspace(fnd, { 'cause.mjs': code })
+  await user.ok('deploy cause.mjs --app fetches')
+  expect(await user.get('/t/fetches/cause')).toContain('file: URLs; read files with node:fs')
+})
+
 const start = 'node --permission --allow-fs-read=* --allow-net server.js'
 const restricted = {
   Procfile: 'web: npm start',

@@ -5,6 +5,7 @@
  */
 
 const webSchemes = /^(?:https?|data|blob):/i
+const fileAdvice = 'fetch does not read file: URLs; read files with node:fs'
 
 export function refuseOtherSchemes(): void {
   const native = globalThis.fetch
@@ -26,7 +27,7 @@ function checkScheme(input: unknown): void {
     // The parser drops spaces and control characters, as Bun's own does.
     const protocol = URL.parse(String(candidate))?.protocol
     if (protocol === undefined || webSchemes.test(protocol)) continue
-    const reason = protocol === 'file:' ? 'not implemented... yet...' : 'unknown scheme'
+    const reason = protocol === 'file:' ? fileAdvice : 'unknown scheme'
     throw new TypeError('fetch failed', { cause: new Error(reason) })
   }
 }
