@@ -19,8 +19,8 @@ const limitTexts: Readonly<Record<QueueLimit, string>> = {
 
 const sourceTexts: Readonly<Record<Source, string>> = {
   trusted: 'schedules and callers with a token',
-  route: 'requests to its --async routes',
-  visitor: 'callers without a token',
+  route: 'plain requests without a token to its --async routes',
+  visitor: 'calls that visitors choose to queue, or give a delay, an Fnd-Key or a callback',
 }
 
 const warnedMs = 5 * 60_000
@@ -81,11 +81,14 @@ export class Refusals {
       const name = nameOf(fnId) ?? fnId
       const reasons = new Set(refusals.map(({ limit, share }) => limitText(limit, share)))
       const isOwnLimit = refusals.every(({ limit }) => /^(share|function)-/.test(limit))
+      // The calls of other functions may be those that fill a share or the queue.
+      const isOwnBacklog = refusals.every(({ limit }) => limit === 'function-full')
+      const selection = isOwnBacklog ? shellWord(name) : '--state unfinished,failed'
       return {
         subject: name,
         code: 'queue-full',
         message: `the queue has refused calls of ${name}: ${[...reasons].join('; ')}`,
-        hint: `see fnd calls ${shellWord(name)}; cancel or drop calls, or raise that limit`,
+        hint: `see fnd calls ${selection}; cancel or drop calls, or raise that limit`,
         ...(isOwnLimit && { expected: true }),
       }
     })
