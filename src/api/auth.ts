@@ -7,7 +7,7 @@ import { basicPasswordOf } from '../gateway/request-headers.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { AdminTokens } from '../keys/admin-tokens.ts'
 import { tokenFile } from '../keys/token-file.ts'
-import { type Role, tokenPattern, tokenPrefix } from '../model/access.ts'
+import { includesRole, type Role, tokenPattern, tokenPrefix } from '../model/access.ts'
 import type { Token } from '../store/state/kinds/tokens.ts'
 import { sessionPattern, sessionPrefix, signSession, verifySession } from './access/session-text.ts'
 import type { Validity } from './access/stream.ts'
@@ -25,6 +25,10 @@ export interface Identity {
   readonly expiresMs?: number
   /** Set for the admin token, and for a JWT or session signed with it. A rotation ends them. */
   readonly adminTokenId?: string | undefined
+}
+
+export function mayCall({ role, token }: Identity, appName: string): boolean {
+  return includesRole(role, 'invoke') && (!token?.app || token.app === appName)
 }
 
 const ofAdminToken: Identity = { name: 'fnd:admin', role: 'admin' }

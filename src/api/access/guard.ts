@@ -7,7 +7,7 @@ import { isRelayed } from '../../gateway/forwarded.ts'
 import { type CallTokens, credentialsOf } from '../../gateway/invoke-key.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import { includesRole } from '../../model/access.ts'
-import type { Authorizer, Identity } from '../auth.ts'
+import { type Authorizer, type Identity, mayCall } from '../auth.ts'
 import { adminBodyBytesMax, readObject } from '../body.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { AdminRequest, type AdminRequestDeps } from './admin-request.ts'
@@ -124,9 +124,8 @@ export class Guard implements CallTokens {
     const identity = this.#deps.authorizer.identityOf(presented)
     if (identity === undefined) return undefined
     const { name, role, token } = identity
-    const hasRole = includesRole(role, 'invoke')
-    if (hasRole && (!token?.app || token.app === appName)) return name
-    const reason = hasRole
+    if (mayCall(identity, appName)) return name
+    const reason = includesRole(role, 'invoke')
       ? `is limited to the app ${token?.app}, and this call is for another app`
       : `has the role ${role}, and a call needs invoke`
     const summary = `call: the token ${reason}`
@@ -143,8 +142,7 @@ export class Guard implements CallTokens {
     if (!headers.has('authorization') && !headers.has('fnd-invoke-key')) return false
     return credentialsOf(headers).some(text => {
       const identity = authorizer.identityOf(text)
-      if (identity === undefined || !includesRole(identity.role, 'invoke')) return false
-      return !identity.token?.app || identity.token.app === appName
+      return identity !== undefined && mayCall(identity, appName)
     })
   }
 

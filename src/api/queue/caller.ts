@@ -2,10 +2,9 @@
 import { FndError } from '../../base/errors.ts'
 import { credentialsOf } from '../../gateway/invoke-key.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
-import { includesRole } from '../../model/access.ts'
 import { isInvokeKeyValid, requiresInvokeKey } from '../../model/settings/settings.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import type { Authorizer } from '../auth.ts'
+import { type Authorizer, mayCall } from '../auth.ts'
 
 /** Names the token or invoke key that may call the route. Undefined for a visitor. */
 export function queuedCallerOf(
@@ -18,8 +17,7 @@ export function queuedCallerOf(
       return 'fnd:key'
     try {
       const identity = authorizer.identityOf(presented)
-      if (identity === undefined || !includesRole(identity.role, 'invoke')) continue
-      if (!identity.token?.app || identity.token.app === app.name) return identity.name
+      if (identity !== undefined && mayCall(identity, app.name)) return identity.name
     } catch (error) {
       // The call was admitted without this token, so an invalid one only makes it a visitor's.
       if (!(error instanceof FndError && error.code === 'token-invalid')) throw error
