@@ -93,7 +93,7 @@ export async function buildBundleContent(
   )
 }
 
-/** Adds what the files of other platforms say about the content. `dir` is the deployed directory. */
+/** Adds what the files of other platforms say about the content, as seen from `dir`. */
 async function withFindings(
   path: string,
   given: BundleContent,

@@ -55,6 +55,16 @@ test('the cause of a refused file URL says how to read files', async () => {
   expect(await user.get('/t/fetches/cause')).toContain('file: URLs; read files with node:fs')
 })
 
+test('fnd run tries a function that a deploy would refuse for its middleware', async () => {
+  using user = new Workspace(fnd, {
+    'package.json': '{}',
+    'functions/_middleware.js': 'export const onRequest = () => new Response("", { status: 401 })',
+    'functions/pay.js': 'export const onRequest = () => new Response("paid")',
+  })
+  const { stdout, stderr } = await user.run('run functions/pay.js', { stdin: '{}' })
+  expect(stdout, stderr).toContain('paid')
+})
+
 const start = 'node --permission --allow-fs-read=* --allow-net server.js'
 const restricted = {
   Procfile: 'web: npm start',

@@ -85,7 +85,11 @@ async function run(session: Session, path: string, options: RunOptions): Promise
 async function bundle(path: string, options: RunOptions): Promise<BundleContent> {
   const { appDirAbove } = await import('../project/find.ts')
   const isForNode = isSetToNode(fnFieldsFrom(options).annotations, undefined)
-  return buildBundleContent(path, { ...options, isForNode, projectDir: appDirAbove(path) })
+  const projectDir = appDirAbove(path)
+  const content = await buildBundleContent(path, { ...options, isForNode, projectDir })
+  // A local run publishes nothing, so another platform's access rule is no obstacle.
+  const { droppedRule: _, ...manifest } = content.manifest
+  return { ...content, manifest }
 }
 
 /** Code beside a project file still runs, but without the file's settings. */
