@@ -116,7 +116,8 @@ test('a first deploy fails for a broken worker, and warns of one-off types', asy
 
 test('a stop holds schedules, and outlasts all but an export', async () => {
   const project =
-    "name: cron\nfunctions:\n  job:\n    code: job.js\n    schedules:\n      tick: { cron: '0 3 1 1 *' }\n"
+    'name: cron\nfunctions:\n  job:\n    code: job.js\n    path: /job\n' +
+    "    schedules:\n      tick: { cron: '0 3 1 1 *' }\n"
   work.write({ 'cron/app.yaml': project, 'cron/job.js': 'export default () => 1' })
   const { fn_id: id } = await work.json('deploy cron')
   const response = await fnd.request('POST', `/fnd/v1/fns/${id}/stop`)
