@@ -37,7 +37,7 @@ export function whyAdminOnly(transition: Transition, allowHost: string): string 
     ? [before.app.annotations[allowHostSetting]]
     : [undefined, JSON.stringify(allowHost)]
   if (after !== undefined && !granted.includes(host))
-    return 'changing what an app may reach of the host'
+    return `changing what an app may reach of the host (${allowHostSetting})`
   const port = whyPortNeedsAdmin(transition)
   if (port !== undefined) return port
   if (quotaMbOf(before?.app) === quotaMbOf(after?.app)) return undefined

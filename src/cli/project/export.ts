@@ -11,6 +11,7 @@ import { bundleSettings, layersSetting } from '../../model/images/stored-image.t
 import { parseManifest } from '../../model/manifests/manifest.ts'
 import { memoryQuotaSetting } from '../../model/memory-quota.ts'
 import { allowFromSetting, isolatedSetting } from '../../model/network/app-network.ts'
+import { allowHostSetting } from '../../model/network/host-access.ts'
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
 import {
   isScheduleKey,
@@ -109,9 +110,15 @@ async function exportApp(session: Session, app: WireApp, dir: string): Promise<W
     [memoryQuotaSetting]: quotaMb,
     [isolatedSetting]: isolated = false,
     [allowFromSetting]: allow_from,
+    [allowHostSetting]: allowedHost,
     [stageKey]: _stage,
     ...annotations
   } = app.annotations ?? {}
+  // In a file, this permission would undo an admin's later change, and stop a deployer's deploy.
+  if (allowedHost !== undefined)
+    session.terminal.note(
+      `not exported: --allow-host ${allowedHost} of ${name}; an admin sets it with fnd apps create`,
+    )
   const maps = {
     isolated,
     allow_from,

@@ -224,7 +224,11 @@ const app = {
 export const sections = ['services', 'functions'] as const
 
 const appFields = <R extends Readers>(readers: R) =>
-  fields<R, never>(readers, undefined, key => adviceForMisplaced(key, Object.keys(func)))
+  fields<R, never>(readers, undefined, key =>
+    /^allow[-_]hosts?$/.test(key)
+      ? 'only an admin sets it, with fnd apps update APP --allow-host'
+      : adviceForMisplaced(key, Object.keys(func)),
+  )
 
 export const appFile = appFields({ ...app, stages: stages(appFields(app)) })
 

@@ -48,3 +48,10 @@ export function describeHostRefusal({ appName, isStored, allowed, target }: Host
   const command = `fnd apps ${isStored ? 'update' : 'create'} ${appName} --allow-host ${list}`
   return `refused a connection to ${what}; to allow it, an admin can run: ${command}`
 }
+
+/** The hint for a failed start whose output has such a refusal. */
+export function hostRefusalHintFor(output: string): string | undefined {
+  const [, command] =
+    /fnd: refused a connection to .*; to allow it, an admin can run: (.*)/.exec(output) ?? []
+  return command && `it may not reach the host; an admin can allow that with: ${command.trim()}`
+}

@@ -243,10 +243,16 @@ test('a first deploy that needs the host says how to create its app', async () =
   const line = `deploy eager --app erp --name web --config DB_PORT=${port}`
   const failed = await user.run(line)
   expect(failed.code).toBe(1)
-  expect(failed.stderr).toContain(`fnd apps create erp --allow-host ${port}`)
+  const hint = `hint: it may not reach the host; an admin can allow that with: fnd apps create erp`
+  expect(failed.stderr).toContain(`${hint} --allow-host ${port}`)
+  user.write({ 'eager.mjs': `await fetch('http://127.0.0.1:${port}'); export default () => 1` })
+  expect(await user.fails('deploy eager.mjs --app erp')).toContain(hint)
   await user.ok(`apps create erp --allow-host ${port}`)
   await user.ok(line)
   expect(await user.get('/t/erp/web')).toBe('up')
+  const { stderr } = await user.run('export out --app erp')
+  expect(stderr).toContain(`not exported: --allow-host ${port} of erp`)
+  expect(await Bun.file(`${user.dir}/out/erp/app.yaml`).text()).not.toContain('allow-host')
 })
 
 test('neither Multipath TCP nor a socket without bind gets past the rules', async () => {

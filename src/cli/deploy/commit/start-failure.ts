@@ -6,6 +6,7 @@ import { shellWord } from '../../../base/shell-word.ts'
 import type { Misfit } from '../../../bundler/bundle.ts'
 import { missingVolumeIn } from '../../../logs/exceptions/refused-write.ts'
 import { containerRuntime, pidOneHintFor } from '../../../model/images/service.ts'
+import { hostRefusalHintFor } from '../../../model/network/host-access.ts'
 import { reachedLimitHintFor } from '../../../model/services/reached-limits.ts'
 import { volumeFlagsWith } from '../../../model/volumes/volume-settings.ts'
 import { plainText } from '../../output/terminal-text.ts'
@@ -40,6 +41,7 @@ export function functionFailure(
     {
       code,
       hint:
+        hostRefusalHintFor(message) ??
         known?.[1] ??
         volumeHint ??
         `${variablesHint(context)}; to deploy it anyway, pass --no-check`,
@@ -199,7 +201,8 @@ function hintFor(
 ): string {
   const { omitted, secretAdvice, volumes } = failed
   const limitHint = cause === 'exit' ? reachedLimitHintFor(output) : undefined
-  if (limitHint !== undefined) return limitHint
+  const sureHint = limitHint ?? hostRefusalHintFor(output)
+  if (sureHint !== undefined) return sureHint
   if (private_port !== undefined) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)
     return `if it is a database or speaks no HTTP, pass --tcp ${exposed[0]}; ${slowHint}`
