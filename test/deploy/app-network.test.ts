@@ -23,7 +23,11 @@ async function settingsOf(app: string): Promise<unknown[]> {
 test('an app from any route prefers its services by name, which no response shows', async () => {
   const annotations = Object.fromEntries(Array.from({ length: 100 }, (_, at) => [`k${at}`, 1]))
   const full = await fnd.api('POST', '/v2/apps', { name: 'full', annotations })
-  expect(full.annotations).toEqual(annotations)
+  expect(full.annotations).toEqual({
+    ...annotations,
+    'fnd.io/isolated': true,
+    'fnd.io/allow-host': 'all',
+  })
   await fnd.api('PUT', `/v2/apps/${full.id}`, { annotations: { k0: '', other: 1 } })
   await fnd.api('POST', '/v1/apps', { app: { name: 'v1' } })
   await user.ok('deploy id.ts --app deployed')

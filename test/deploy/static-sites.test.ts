@@ -4,7 +4,6 @@ import { rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { brotliDecompressSync, gunzipSync } from 'node:zlib'
 import { Fnd } from '../e2e/fnd.ts'
-import { until } from '../until.ts'
 import { rawGet } from './raw-get.ts'
 import { Workspace } from './workspace.ts'
 
@@ -277,12 +276,10 @@ test.each([
   }
 })
 
-test('requests count as calls, can be queued, and start nothing', async () => {
+test('requests count as calls, and neither queue nor start anything', async () => {
   expect(await get('/', {}, 'POST')).toMatchObject({ status: 405, headers: { allow: 'GET, HEAD' } })
   expect(await work.invoke(`/invoke/${fnId}`)).toBe('home')
-  const { location = '' } = (await get('/about', { 'fn-invoke-type': 'detached' })).headers
-  const { pathname } = new URL(location, node.url)
-  await until(async () => (await work.get(pathname)).includes('"done"'), 'the call succeeds')
+  expect((await get('/about', { 'fn-invoke-type': 'detached' })).status).toBe(400)
   const admin = { headers: { authorization: `Bearer ${node.token}` } }
   expect(await work.get('/metrics', admin)).toMatch(
     new RegExp(`^fn_completed.*${fnId}"} [1-9]`, 'm'),

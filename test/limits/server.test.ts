@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from '
 import { memoryNeedOf } from '../../src/model/memory-quota.ts'
 import { openServer, type Server, tarOf, treeOf, uploadTree } from '../api/access/server.ts'
 import { Workspace } from '../deploy/workspace.ts'
-import type { Fnd } from '../e2e/fnd.ts'
+import { binary, type Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 
 setDefaultTimeout(120_000)
@@ -27,7 +27,9 @@ const as = (token: string) => ({ env: { FND_TOKEN: token } })
 
 beforeAll(async () => {
   server = await openServer({ FND_TRUSTED_PROXIES: '127.0.0.1' })
-  work = new Workspace({ url: server.url, token: server.root } as Fnd, { 'echo.ts': echo })
+  work = new Workspace({ url: server.url, token: server.root, client: binary } as Fnd, {
+    'echo.ts': echo,
+  })
   caller = await server.token('caller', 'invoke', 'shop')
   for (const tar of [one, two]) await server.ok(`PUT /fnd/v1/bundles/${tar.hash}`, tar.bytes)
 })

@@ -100,6 +100,7 @@ export function projectOf(body: DeployInput): ProjectInput {
     detect: _detect,
     ...fields
   } = Object(rest)
-  const fn = { ...fields, name, ...(source && { source }), ...(!hasTrigger && { triggers: [] }) }
+  const triggers = hasTrigger ? { has_trigger: true } : { triggers: [] }
+  const fn = { ...fields, name, ...(source && { source }), ...triggers }
   return { name: app, is_single: true, percent, functions: [fn] }
 }

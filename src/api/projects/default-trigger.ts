@@ -6,7 +6,7 @@ import { asyncSetting } from '../../model/queue/retry-policy.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
 import { schedulesOf } from '../../model/schedules/schedule.ts'
 import type { Reads } from '../../store/state/state.ts'
-import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
+import type { DeployInput, ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 
 /** A function name may contain characters that a trigger name may not. */
 export function triggerNameOf({ name }: Pick<Fn, 'name'>): string {
@@ -35,12 +35,15 @@ export function findKeptTrigger(
  */
 export function hasOnlySchedules(
   { annotations }: Fn,
-  { source, host }: ProjectFn,
+  { source, host, has_trigger }: ProjectFn & Pick<DeployInput, 'has_trigger'>,
   trial: Pick<Trial, 'takesOnlyEvents'> | undefined,
 ): boolean {
   const schedules = schedulesOf(annotations)
   const isAsked =
-    source !== undefined || Boolean(host?.length) || annotations[asyncSetting] === 'true'
+    has_trigger ||
+    source !== undefined ||
+    Boolean(host?.length) ||
+    annotations[asyncSetting] === 'true'
   if (schedules.length === 0 || isAsked) return false
   const hadUrl = schedules.some(
     ({ platform }) => platform === 'vercel' || platform === 'cloudflare',
