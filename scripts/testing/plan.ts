@@ -83,6 +83,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'compose/dns-server',
     'groups/mongodb',
     'upgrade/names',
+    'upgrade/host-access',
     'faults/apart',
     'faults/network',
   ],
