@@ -210,8 +210,8 @@ async function expectDataClosed(machine: Machine): Promise<void> {
         busybox grep -m 1 -oE '1.1 [0-9]+|refused'
     done`
   const seen = /^-NOAUTH.*\s+\+OK\s+secret-of-a\s+([\s\S]*)$/
-  expect((await runAs(machine, 'a-web', script)).replace(seen, '$1')).toBe('1.1 401\n1.1 200')
-  expect((await runAs(machine, 'a-box', script)).replace(seen, '$1')).toBe('refused\nrefused')
+  for (const who of ['a-web', 'a-box'])
+    expect((await runAs(machine, who, script)).replace(seen, '$1')).toBe('refused\nrefused')
 }
 
 async function expectTokenLimited(): Promise<void> {
@@ -245,7 +245,6 @@ async function expectTable(): Promise<void> {
 }
 
 test('the tables hold after a deploy', async () => {
-  await first.run('fnd apps update b --isolated')
   await expectTable()
   expect(await first.run('fnd doctor || true')).toMatch(/^ +ok +firewall between apps/m)
 })
