@@ -100,15 +100,22 @@ test('an app reaches every port, through a redeploy, a crash and a drain', async
   expect(await who('api:8000')).not.toBe(await who('api:8000'))
   for (const closed of ['api:9000', 'api:7000', 'db:5433'])
     expect(await who(closed)).toContain('Connection refused')
-  expect(await run('nslookup -type=a api. 127.0.0.11')).toMatch(/api\s+Address: 247/)
+  expect(await run('nslookup -type=a api. 127.0.0.11')).toMatch(/api\s+Address: 10\./)
   const hosts = await run('grep " api " /etc/hosts')
   for (const app of ['shop', 'blog']) await user.ok(`deploy get.js --app ${app}`)
   expect(await fromProcess('shop', 'api:8000')).toStartWith('one ')
-  // The container's address for the name exists only there. On the host, it begins with 127.
-  const onHost = `${hosts.split(' ')[0]?.replace(/^247\./, '127.')}:8000`
+  // The container's address for the name exists only there. On the host, it is on loopback.
+  user.write({
+    'find.js':
+      "export default async () => (await Bun.dns.lookup('api', { backend: 'libc' }))[0].address",
+  })
+  await user.ok('deploy find.js --app shop')
+  const onHost = `${await user.get('/t/shop/find')}:8000`
+  expect(onHost).toStartWith('127.')
   expect(await fromProcess('shop', onHost)).toStartWith('one ')
   expect(await fromProcess('blog', onHost)).toBe('refused')
-  // The app is not isolated, but the address for tunnels is only for the users of a node.
+  // Even without isolation, the address for tunnels is only for the users of a node.
+  await user.ok('apps update shop --no-isolated')
   await user.ok('fns update shop/api --annotation fnd-deploy/ports="8000"')
   const [{ address: tunnel }] = (await user.json('fns show shop/api')).tcp
   expect(await user.get(`http://${tunnel}/cgi-bin/who`)).toStartWith('one ')
