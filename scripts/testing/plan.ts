@@ -147,11 +147,13 @@ export const sandboxedFiles = new RegExp(
 /**
  * Chromium aborts its requests whenever another test adds a network interface, and the apps of the
  * recipes and the Node samples must not reach the internet. The tests in `closed` give their
- * stand-ins real addresses. The recipe for a domain boots a machine without a network.
+ * stand-ins real addresses. Those of the manual keep the host closed, and their rules would also
+ * apply to another test's volume of the same name, which has the same uid. The recipe for a domain
+ * boots a machine without a network.
  */
 export const ownNetworkFiles = new RegExp(
-  '^test/system/((tools|node|compose|console|clients|closed)/|' +
-    'windows/client|recipes/(?!domain))',
+  '^test/system/((tools|node|compose|console|clients|closed|manual)/|' +
+    '(guide|docs)\\.|windows/client|recipes/(?!domain))',
 )
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */
