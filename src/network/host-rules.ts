@@ -25,7 +25,7 @@ import {
   accessChains,
   accessSets,
   checkAccess,
-  dropIfLeaving,
+  lateRefusals,
   refuseOnArrival,
 } from './host/access-rules.ts'
 import {
@@ -149,7 +149,7 @@ export function hostTable(
       rules: [
         [isIn('process_access', uid, label), accept],
         [isLabelled, jump('refuse')],
-        dropIfLeaving,
+        ...lateRefusals,
         ...(redirect === 'rewrite' ? [markAsForeign] : []),
       ],
     },

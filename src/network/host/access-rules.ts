@@ -50,36 +50,45 @@ export function accessElements(
 const { destination, destinationPort, uid } = fields
 
 /**
- * The priority of a datagram that is refused on its arrival, as at a closed port. A drop on its way
- * out would fail the `send`, which clients of statsd and the like do not expect.
+ * The priority of a packet that a later chain refuses. A datagram is refused on its arrival, as at
+ * a closed port, because a drop on its way out would fail the `send`.
  */
 const refusedPriority = wordBytes(0x666e_6401)
 const isRefused = equals(fields.priority, refusedPriority)
+/**
+ * The priority of a connection to one of a node's own ports. Two servers on one machine may have
+ * the same uid, as when a backup is restored for a test, and this overrules the other's refusal.
+ */
+const toNodePriority = wordBytes(0x666e_6402)
 
 export const refuseOnArrival: Rule = [isUdp, isRefused, refuseDatagram]
-/** NAT may have redirected such a datagram to a container. */
-export const dropIfLeaving: Rule = [
-  isUdp,
-  isRefused,
-  differs(fields.outputInterface, wordBytes(LOOPBACK_IFINDEX)),
-  drop,
+
+/** These run after the first chains of all tables. NAT may have redirected a datagram by then. */
+export const lateRefusals: Rule[] = [
+  [isTcp, isRefused, resetConnection],
+  [isUdp, isRefused, differs(fields.outputInterface, wordBytes(LOOPBACK_IFINDEX)), drop],
 ]
 
 /** Applies to a packet without a label. It must run before NAT changes the destination. */
-export const checkAccess: Rule = [
-  isIn('instances', uid),
-  isNotIn('all_access', uid),
-  jump('check_access'),
-]
+export const checkAccess: Rule = [isIn('instances', uid), jump('check_access')]
 
 export function accessChains(logGroup: number | undefined): TableDefinition['chains'] {
+  const markAsToNode = setTo(targets.priority, toNodePriority)
   return {
     check_access: {
       rules: [
+        ...goesToLoopback.map(rule => [isTcp, ...rule, jump('mark_node_ports')]),
+        [isIn('all_access', uid), leaveChain],
         [isNotIn('metadata_access', uid), jump('check_metadata')],
         ...goesToLoopback.map(rule => [...rule, jump('check_loopback')]),
         // A server on all addresses would take such a client for a local one too.
         ...comesFromLoopback.map(rule => [isTcp, ...rule, jump('check_loopback')]),
+      ],
+    },
+    mark_node_ports: {
+      rules: [
+        [isIn('fnd_ports', destinationPort), markAsToNode],
+        [isIpv4, isIn('shared_ports', destination, destinationPort), markAsToNode],
       ],
     },
     check_metadata: metadataChain('refuse_access'),
@@ -87,18 +96,13 @@ export function accessChains(logGroup: number | undefined): TableDefinition['cha
       rules: [
         spareResolver,
         [isIn('port_access', uid, destinationPort), leaveChain],
-        [isTcp, isIn('fnd_ports', destinationPort), leaveChain],
-        [isTcp, isIpv4, isIn('shared_ports', destination, destinationPort), leaveChain],
+        [equals(fields.priority, toNodePriority), leaveChain],
         ...spareResponses,
         [jump('refuse_access')],
       ],
     },
     refuse_access: {
-      rules: [
-        ...reportRules(logGroup),
-        [isTcp, resetConnection],
-        [setTo(targets.priority, refusedPriority), accept],
-      ],
+      rules: [...reportRules(logGroup), [setTo(targets.priority, refusedPriority), accept]],
     },
   }
 }

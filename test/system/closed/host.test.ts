@@ -210,6 +210,21 @@ test("an app reaches fnd's port, its Redis and a resolver, but not the peers' po
   expect(await app.reach('tcp', '127.0.0.1', peerPort)).toBe('closed')
 })
 
+test('apps of two servers reach their Redis, although their volumes share a uid', async () => {
+  await using second = await Fnd.start(withClosedHost)
+  const files = { 'count.ts': "export default () => Bun.redis.incr('calls')" }
+  using other = new Workspace(second, files)
+  user.write(files)
+  for (const owner of [user, other]) {
+    await owner.ok('apps create twin')
+    await owner.ok('redis enable twin')
+    await owner.ok('deploy count.ts --app twin --volume /data --idle-timeout 600')
+    expect(await owner.get('/t/twin/count')).toBe('1')
+  }
+  await user.ok('restart twin/count')
+  expect(await user.get('/t/twin/count')).toBe('2')
+})
+
 test('the command in the log opens a port at once, and an empty list closes it', async () => {
   await deploy('crm')
   const app = instanceOf('crm/web')
