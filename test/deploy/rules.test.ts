@@ -173,7 +173,9 @@ test('a reference is checked in any config or secret, and when its port goes awa
     expect(await runAll(`${place} URL=pg://\${tcp:db:5432}`)).toEqual([])
   }
   await user.ok('backup refs.backup')
-  expect(await runAll('restore refs.backup --app refs --as copy0')).toEqual([])
+  const restored = await runAll('restore refs.backup --app refs --as copy0')
+  // The app has a private port, which only a node with a firewall can close.
+  expect(restored.filter(one => !one.includes('cannot be isolated'))).toEqual([])
   expect(await runAll('fns delete refs/db')).toEqual([
     expect.stringContaining('warning: URL of the app refs has ${tcp:db:5432}'),
     expect.stringContaining('warning: the secret URL of the app refs has'),

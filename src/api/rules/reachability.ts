@@ -8,6 +8,7 @@ import { canBePrimary } from '../../model/services/group-names.ts'
 import { serviceNameOf } from '../../model/services/names.ts'
 import { replicaGroupOf } from '../../model/services/replica-groups.ts'
 import { isStopped } from '../../model/services/stopped.ts'
+import { restoringSetting } from '../../model/settings/settings.ts'
 import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { NetworkSurvey, NodeNetwork } from '../../network/survey.ts'
 import type { AppState, Transition } from '../../store/state/transition.ts'
@@ -22,7 +23,10 @@ export async function reviewNetwork(
 ): Promise<Notice[]> {
   const isIsolated = (state: AppState | undefined) => state && appNetworkOf(state.app).isIsolated
   const written = fns.filter(isWritten).map(change => change.after.wanted)
-  const isAsked = before !== undefined && !isIsolated(before) && isIsolated(after) === true
+  // A restore creates its app first, and then writes the settings that the backup has.
+  const isRestored = after !== undefined && restoringSetting in after.app.annotations
+  const isAsked =
+    before !== undefined && !isRestored && !isIsolated(before) && isIsolated(after) === true
   const isRelevant = written.length > 0 || isAsked
   return after && isRelevant ? networkNotices(after, written, facts, survey, isAsked) : []
 }
