@@ -121,7 +121,8 @@ describe('rejected requests', () => {
 
 test("the lifecycle of an app and a route, with the requests of Fn's command line", async () => {
   const zero = { created_at: zeroTime, updated_at: zeroTime }
-  const app = { id, name: 'f', created_at: time, updated_at: time }
+  const annotations = { 'fnd.io/allow-host': 'all', 'fnd.io/isolated': true }
+  const app = { id, name: 'f', annotations, created_at: time, updated_at: time }
   expect(await askGo('POST /v1/apps', { app: { name: 'f', config: { A: '1' }, ...zero } })).toEqual(
     ok({ message: 'App successfully created', app: { ...app, config: { A: '1' } } }),
   )
