@@ -182,7 +182,7 @@ printFigures([
     unit: '',
     targetMax: withSparesMax,
   },
-  // The release check compares these times. Each build embeds its own runtime, so the ratios of two
+  // `bench:compare` uses these times. Each build embeds its own runtime, so the ratios of two
   // builds have different baselines.
   { name: 'time without spares', value: median(direct.firstByteMs), unit: 'ms', isLowerBetter },
   { name: 'time with spares', value: median(spared.firstByteMs), unit: 'ms', isLowerBetter },

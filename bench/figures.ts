@@ -13,11 +13,11 @@ export interface Figure {
   readonly targetMin?: number
   /** The target is only an aim. Otherwise it is a must. */
   readonly isAim?: boolean
-  /** For a figure without a target. The release check otherwise takes a higher value as better. */
+  /** For a figure without a target. `bench:compare` otherwise takes a higher value as better. */
   readonly isLowerBetter?: boolean
 }
 
-/** Also saves them as JSON if `FND_BENCH_FIGURES` names a file, as the release check does. */
+/** Also saves them as JSON if `FND_BENCH_FIGURES` names a file, as `bench:compare` does. */
 export function printFigures(figures: readonly Figure[]): void {
   const path = process.env.FND_BENCH_FIGURES
   if (path !== undefined) writeFileSync(path, JSON.stringify(figures))

@@ -4,6 +4,9 @@
  * passed or not. It exits with 0 only if every step that this machine can run has passed. Needs
  * root and an idle machine.
  *
+ * `npm run explore` and `npm run bench:compare` run the other two lists of steps. Without words,
+ * they repeat every step.
+ *
  * The results are in release/results.json, which is committed, so that another machine can continue
  * the check. They outlast later commits of the same version, so that a small fix costs only the
  * steps that it can affect. The logs are in dist/release-check.
@@ -26,7 +29,7 @@ import {
   withRelativePaths,
 } from './release/results.ts'
 import { compare, compareWithTarget } from './release/slowdown.ts'
-import { type Step, steps } from './release/steps.ts'
+import { comparingSteps, exploringSteps, releaseSteps, type Step } from './release/steps.ts'
 import { prepareSystem } from './system-packages.ts'
 
 const root = join(import.meta.dir, '..')
@@ -99,7 +102,13 @@ function runStep(step: Step, prefix: string): Promise<Outcome> {
     : runBenchmark(step, step.headlines, prefix)
 }
 
-const words = process.argv.slice(2)
+const lists = new Map([
+  ['release', releaseSteps],
+  ['explore', exploringSteps],
+  ['compare', comparingSteps],
+])
+const [list = '', ...words] = process.argv.slice(2)
+const steps = lists.get(list) ?? fail(`The first argument must be one of: ${[...lists.keys()]}`)
 const unknown = words.find(word => !steps.some(({ name }) => name.includes(word)))
 if (unknown !== undefined) fail(`No step matches ${unknown}: ${steps.map(({ name }) => name)}`)
 const commit = await committedHead()
@@ -111,7 +120,7 @@ await $`${process.execPath} build.ts`.cwd(root)
 mkdirSync(dir, { recursive: true })
 const results = { ...resultsOf(await Bun.file(join(root, resultsPath)).json(), version) }
 
-for (const step of dueSteps(steps, results, words)) {
+for (const step of dueSteps(steps, steps === releaseSteps ? results : {}, words)) {
   console.log(`${step.name}: ${step.command}`)
   const runs = (results[step.name]?.runs ?? 0) + 1
   const startedMs = performance.now()

@@ -1,4 +1,4 @@
-/** What a release must pass, in order. A step's name selects it, and names its log. */
+/** The steps of the long checks, in order. A step's name selects it, and names its log. */
 import { faultNames as callFaultNames } from '../../test/system/chaos/calls/faults.ts'
 import { faultNames } from '../../test/system/chaos/nemesis.ts'
 import { hostChecks } from '../../test/system/hosts/checks.ts'
@@ -23,7 +23,11 @@ function soak(name: string): Step {
   return { name: `soak/${name}`, command: `scripts/soak.ts --only ${name} --hours 0.1 --cores 1` }
 }
 
-export const steps: readonly Step[] = [
+/** The recorded times of `releaseSteps` must not add up to more than this. */
+export const releaseMinutesMax = 208
+
+/** What a release must pass. */
+export const releaseSteps: readonly Step[] = [
   { name: 'ci/all', command: 'scripts/ci.ts --all --resume' },
   ...Object.keys(hostChecks).map(name => ({
     name: `hosts/${name}`,
@@ -37,10 +41,7 @@ export const steps: readonly Step[] = [
   { name: 'faults/redis', command: `scripts/chaos.ts --redis ${everyFault}` },
   { name: 'faults/calls', command: `scripts/chaos.ts --calls ${everyCallFault}` },
   { name: 'faults/queue', command: 'scripts/chaos.ts --queue --nodes 3' },
-  { name: 'faults/replicas', command: 'scripts/replica-drill.ts --events 30' },
-  { name: 'operator', command: 'scripts/operator.ts --steps 1500' },
   { name: 'kill-points', command: 'scripts/soak.ts --only crashes --hours 0.01 --cores 1' },
-  { name: 'soak/apps', command: 'scripts/chaos.ts --apps --nodes 3 --rounds 90' },
   { name: 'soak/volumes', command: 'scripts/volume-drill.ts' },
   { name: 'soak/shared-volumes', command: 'scripts/shared-volume-drill.ts' },
   { name: 'soak/stacks', command: 'test ./test/system/compose/stacks.drill.ts' },
@@ -48,13 +49,30 @@ export const steps: readonly Step[] = [
     name: 'compose',
     command: 'scripts/test-offline.ts ./test/system/compose/comparison/compare.drill.ts',
   },
-  ...['admin', 'injection'].map(soak),
   {
     name: `upgrade/${lastRelease.commit}`,
     command: `scripts/chaos.ts --rolling --nodes 3 --from ${lastRelease.commit}`,
   },
-  ...['simulation', 'control', 'parsers', 'models'].map(soak),
+  // The manual has no table of this benchmark, so `npm run bench -- record` does not run it.
+  {
+    name: 'bench/visitors',
+    command: 'bench/queue.ts --parts share',
+    headlines: /beside/,
+    mustMeetTargets: true,
+  },
+]
+
+/** Between releases, these look for new bugs with fresh seeds, or for gaps in the tests. */
+export const exploringSteps: readonly Step[] = [
+  { name: 'faults/replicas', command: 'scripts/replica-drill.ts --events 30' },
+  { name: 'operator', command: 'scripts/operator.ts --steps 1500' },
+  { name: 'soak/apps', command: 'scripts/chaos.ts --apps --nodes 3 --rounds 90' },
+  ...['admin', 'injection', 'simulation', 'control', 'parsers', 'models'].map(soak),
   { name: 'mutations', command: 'scripts/mutations.ts' },
+]
+
+/** These tell a slower build from the noise of a single run. */
+export const comparingSteps: readonly Step[] = [
   {
     name: 'bench/hot',
     command: 'bench/hot.ts --forms plain,fetch --loads get-32 --sides fnd,bun',
@@ -73,12 +91,6 @@ export const steps: readonly Step[] = [
     name: 'bench/redis-memory',
     command: 'bench/redis.ts --parts memory --sessions 500000 --seconds 6',
     headlines: /^memory/,
-  },
-  {
-    name: 'bench/visitors',
-    command: 'bench/queue.ts --parts share',
-    headlines: /beside/,
-    mustMeetTargets: true,
   },
   {
     name: 'bench/cluster',

@@ -1,12 +1,15 @@
 import { expect, test } from 'bun:test'
+import recorded from '../../scripts/release/results.json' with { type: 'json' }
 import {
   dueSteps,
   outcomeOf,
+  type Results,
   resultsOf,
   summaryOf,
   tableOf,
   withRelativePaths,
 } from '../../scripts/release/results.ts'
+import { releaseMinutesMax, releaseSteps } from '../../scripts/release/steps.ts'
 
 const steps = ['faults/redis', 'bench/redis', 'bench/hot'].map(name => ({ name, command: '' }))
 const results = {
@@ -77,4 +80,10 @@ test('a failure keeps the end of its log, without the path of the checkout', () 
     'at test/a.ts',
     'replay it with: FND_SEED=7',
   ])
+})
+
+test('by its recorded times, the release check stays within its budget', () => {
+  const times: Results = recorded.steps
+  const minutes = releaseSteps.reduce((sum, { name }) => sum + (times[name]?.minutes ?? 0), 0)
+  expect(minutes).toBeLessThanOrEqual(releaseMinutesMax)
 })
