@@ -3,7 +3,8 @@ import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { version } from '../package.json' with { type: 'json' }
 import { prepareSystem } from './system-packages.ts'
-import { planCi } from './testing/ci-steps.ts'
+import type { Change } from './testing/changes.ts'
+import { planCi, type Scope, scopeOf } from './testing/ci-steps.ts'
 import { root } from './testing/command.ts'
 import { readChange } from './testing/git.ts'
 import type { Counts, Job, Step } from './testing/job.ts'
@@ -11,7 +12,7 @@ import { budgets, partCount } from './testing/plan.ts'
 import { type PassedJob, Progress } from './testing/progress.ts'
 import { buildBinary, exitWithCounts, runSteps } from './testing/runner.ts'
 import { hasSharedSuites, sharedSuites } from './testing/shared-suites.ts'
-import { matchesAny } from './testing/test-files.ts'
+import { findTestFiles, matchesAny } from './testing/test-files.ts'
 import { recordTime } from './testing/times.ts'
 import { UnprivilegedCopy } from './testing/unprivileged.ts'
 
@@ -25,9 +26,9 @@ interface Flags {
 }
 
 const program = new Command('.ci/run')
-  .description('Runs npm test, types, lint, the binary tests, and some of the slow tests.')
+  .description('Runs npm test, types, lint, the tests of the changes, and a part of the others.')
   .argument('[words...]', 'run only the jobs, of any part, whose name contains one of these')
-  .option('--all', 'run every part of the slow tests')
+  .option('--all', 'run every part of the binary and slow tests')
   .addOption(
     new Option('--resume', 'continue an --all that failed or was stopped').implies({ all: true }),
   )
@@ -36,21 +37,28 @@ const program = new Command('.ci/run')
       .choices(Array.from({ length: partCount }, (_, index) => `${index + 1}`))
       .conflicts('all'),
   )
-  .option('--since <commit>', 'choose slow tests for the changes since this commit')
+  .option('--since <commit>', 'choose the tests for the changes since this commit')
   .addOption(new Option('--list', 'print the jobs instead of running them').conflicts('resume'))
   .option('--record', 'write the times of the jobs that pass into test/times.txt')
   .parse()
 const flags = program.opts<Flags>()
 const words = program.args
+const postponedNamesMax = 40
 
 function keepJobs(steps: readonly Step[], isKept: (job: Job) => boolean): Step[] {
   return steps.map(step => ({ ...step, jobs: step.jobs.filter(isKept) }))
 }
 
-function choosePart(commit: string): number | 'all' {
+function chooseScope(change: Change): Scope {
   if (flags.part !== undefined) return Number(flags.part)
-  if (flags.all || words.length > 0) return 'all'
-  return (Number.parseInt(commit, 16) % partCount) + 1
+  return flags.all || words.length > 0 ? 'all' : scopeOf(change)
+}
+
+function printScope(scope: Scope, { commit, paths, isComplete }: Change): void {
+  if (scope === 'all') return
+  const files = `${paths.length} ${isComplete ? 'changed' : 'recently changed'} files`
+  const rest = scope === 'documents' ? 'which are all documents' : `and part ${scope} of the rest`
+  console.log(`Testing ${commit}: ${files}, ${rest}.`)
 }
 
 /** As in the release check, results outlast later commits, but not the version. */
@@ -64,8 +72,9 @@ function openProgress(): Progress | undefined {
 function printPostponed(postponed: readonly Job[]): void {
   if (postponed.length === 0) return
   const names = postponed.map(({ name }) => `'${name}'`).join(' ')
-  console.log(`There was no time for ${postponed.length} slow tests of the changed folders.`)
-  console.log(`Run them with: .ci/run ${names}`)
+  const args = postponed.length > postponedNamesMax ? '--all' : names
+  console.log(`There was no time for ${postponed.length} tests of the changes.`)
+  console.log(`Run them with: .ci/run ${args}`)
 }
 
 function printLeftOut(missing: readonly Job[], earlier: readonly PassedJob[]): void {
@@ -78,9 +87,9 @@ function printLeftOut(missing: readonly Job[], earlier: readonly PassedJob[]): v
 async function main(): Promise<Counts> {
   const change = readChange(root, flags.since)
   const { commit } = change
-  const part = choosePart(commit)
+  const scope = chooseScope(change)
   const copy = new UnprivilegedCopy()
-  const { steps, postponed } = planCi(part, change, copy)
+  const { steps, postponed } = planCi(scope, change, findTestFiles(), copy)
   const chosen = keepJobs(steps, ({ name }) => matchesAny(name, words))
   const jobs = chosen.flatMap(step => step.jobs)
   const unmatched = words.find(word => !jobs.some(({ name }) => matchesAny(name, [word])))
@@ -94,7 +103,7 @@ async function main(): Promise<Counts> {
   }
   const missing = hasSharedSuites ? [] : jobs.filter(job => sharedSuites.includes(job))
   if (missing.length === jobs.length) throw new Error('These jobs need the folder ../shared.')
-  if (part !== 'all') console.log(`Testing ${commit}, with part ${part} of the slow tests.`)
+  printScope(scope, change)
 
   const problem = await prepareSystem()
   if (problem !== undefined) throw new Error(problem)
@@ -105,7 +114,7 @@ async function main(): Promise<Counts> {
   const earlier = jobs.flatMap(({ name }) => progress?.get(name, commit) ?? [])
   const due = keepJobs(chosen, job => !missing.includes(job) && !progress?.get(job.name, commit))
   const { passed, failed } = await runSteps(due, {
-    budget: part === 'all' ? undefined : budgets.ci,
+    budgetSeconds: scope === 'all' ? undefined : budgets.ci,
     onPassed({ name }, outcome) {
       progress?.add(name, { passed: outcome.passed, commit })
       if (flags.record) recordTime(name, outcome)

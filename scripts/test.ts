@@ -40,16 +40,8 @@ function stepsOf(files: TestFiles): Step[] {
   const others = files.source.filter(file => !single.includes(file))
   const batches = [...single.map(file => [file]), ...batchesOf(others, timeOf)]
   return [
-    {
-      name: 'source tests',
-      jobs: batches.map(batch => batchJob(batch, options)),
-      budgetSeconds: budgets.quick.source,
-    },
-    {
-      name: 'smoke test',
-      jobs: files.smoke.map(file => fileJob(file, options)),
-      budgetSeconds: budgets.quick.smoke,
-    },
+    { name: 'source tests', jobs: batches.map(batch => batchJob(batch, options)) },
+    { name: 'smoke test', jobs: files.smoke.map(file => fileJob(file, options)) },
     ...(words.length > 0 ? [binary] : []),
   ]
 }
@@ -75,7 +67,7 @@ async function main(): Promise<Counts> {
   if (needsBinary && !flags.onlyTests) await buildBinary()
   return runSteps(stepsOf(files), {
     slots,
-    budget: flags.system || flags.binary || words.length > 0 ? undefined : budgets.quick,
+    budgetSeconds: flags.system || flags.binary || words.length > 0 ? undefined : budgets.quick,
     onPassed({ name }, outcome) {
       if (flags.record) recordTime(name, outcome)
     },

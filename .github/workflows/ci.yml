@@ -46,8 +46,7 @@ jobs:
           BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
         # The base is unknown after a forced push, and after the first one.
         run: |
-          git cat-file -e "$BASE" || BASE=HEAD~
-          .ci/run --since "$BASE"
+          if git cat-file -e "$BASE"; then .ci/run --since "$BASE"; else .ci/run; fi
       - name: Run every test
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         run: .ci/run --all

@@ -1,12 +1,12 @@
 /** The steps of `.ci/run`. */
-import { type Change, jobsConcerning, jobsWithin } from './changes.ts'
+import { type Change, changesOnlyDocuments, jobsConcerning, jobsWithin } from './changes.ts'
 import { runCommand } from './command.ts'
 import type { Job, Outcome, Sharing, Step } from './job.ts'
 import { budgets, inEveryRun, partCount } from './plan.ts'
-import { costOf, splitEvenly } from './schedule.ts'
+import { splitEvenly } from './schedule.ts'
 import { sharedSuites } from './shared-suites.ts'
-import { findTestFiles } from './test-files.ts'
-import { fileJob, systemJobs } from './test-jobs.ts'
+import { inputsOf, type TestFiles } from './test-files.ts'
+import { batchJob, fileJob, systemJobs } from './test-jobs.ts'
 import { timeOf } from './times.ts'
 import type { UnprivilegedCopy } from './unprivileged.ts'
 
@@ -25,58 +25,57 @@ function script(name: string, sharing: Sharing = 'normal', prefix: readonly stri
 
 export interface Plan {
   readonly steps: readonly Step[]
-  /** The slow tests of the changed folders for which the run has no time. */
+  /** The tests of the changes for which the run has no time. */
   readonly postponed: readonly Job[]
 }
 
-/** `part` counts from 1. */
+/** A part of the rotation, counted from 1, all parts, or only the tests of the changed pages. */
+export type Scope = number | 'all' | 'documents'
+
+export function scopeOf(change: Change): Scope {
+  if (changesOnlyDocuments(change)) return 'documents'
+  return (Number.parseInt(change.commit, 16) % partCount) + 1
+}
+
+/** The source tests that name a page are quick, and some of them read every page. */
+function documentStep({ source }: TestFiles, bun: readonly string[]): Step {
+  const files = source.filter(file => inputsOf(file).pages.length > 0)
+  return { name: 'tests of documents', jobs: [batchJob(files, { bun })] }
+}
+
+function codeSteps(part: number | 'all', tests: readonly Job[], prefix: readonly string[]): Step[] {
+  const listed = Object.values(inEveryRun).flat()
+  const rotating = tests.filter(({ name }) => !listed.includes(name))
+  const parts = splitEvenly(rotating, partCount)
+    .map((jobs, index) => ({ name: `rotation, part ${index + 1} of ${partCount}`, jobs }))
+    .filter((_, index) => part === 'all' || part === index + 1)
+  return [
+    { name: 'npm test', jobs: [script('npm test', 'alone', prefix)] },
+    { name: 'types and lint', jobs: [script('npm run types'), script('npm run lint')] },
+    { name: 'tests of every run', jobs: tests.filter(({ name }) => listed.includes(name)) },
+    ...parts,
+  ]
+}
+
 export function planCi(
-  part: number | 'all',
+  scope: Scope,
   change: Change,
+  files: TestFiles,
   { prefix, bun }: Pick<UnprivilegedCopy, 'prefix' | 'bun'>,
 ): Plan {
-  const files = findTestFiles()
-  const slow = [...systemJobs(files, {}), ...sharedSuites, script('npm run test:install')]
-  const listed = Object.values(inEveryRun).flat()
-  const rest = slow.filter(({ name }) => !listed.includes(name))
-  const parts = splitEvenly(rest, partCount)
-    .map((jobs, index) => ({
-      name: `slow tests, part ${index + 1} of ${partCount}`,
-      jobs,
-      budgetSeconds: budgets.ci.rotating,
-    }))
-    .filter((_, index) => part === 'all' || part === index + 1)
-  const inOtherParts = rest.filter(job => !parts.some(({ jobs }) => jobs.includes(job)))
-  const concerned = jobsConcerning(change, inOtherParts)
-  const partCost = rest.reduce((sum, job) => sum + costOf(job), 0) / partCount
-  const changed = {
-    name: 'slow tests of changed folders',
-    jobs: jobsWithin(partCost, change, concerned),
-    budgetSeconds: budgets.ci.rotating,
-  }
-  const steps = [
-    {
-      name: 'npm test',
-      jobs: [script('npm test', 'alone', prefix)],
-      budgetSeconds: budgets.quick.total,
-    },
-    {
-      name: 'types and lint',
-      jobs: [script('npm run types'), script('npm run lint')],
-      budgetSeconds: budgets.ci.checks,
-    },
-    {
-      name: 'binary tests',
-      jobs: files.binary.map(file => fileJob(file, { bun })),
-      budgetSeconds: budgets.ci.binary,
-    },
-    {
-      name: 'slow tests of every run',
-      jobs: slow.filter(({ name }) => listed.includes(name)),
-      budgetSeconds: budgets.ci.everyRun,
-    },
-    ...parts,
-    ...(changed.jobs.length > 0 ? [changed] : []),
+  const tests = [
+    ...files.binary.map(file => fileJob(file, { bun })),
+    ...systemJobs(files, {}),
+    ...sharedSuites,
+    script('npm run test:install'),
   ]
-  return { steps, postponed: concerned.filter(job => !changed.jobs.includes(job)) }
+  const steps = scope === 'documents' ? [documentStep(files, bun)] : codeSteps(scope, tests, prefix)
+  const fixed = steps.flatMap(step => step.jobs)
+  const others = tests.filter(job => !fixed.includes(job))
+  const wanted = jobsConcerning(change, others, ({ name }) => inputsOf(name))
+  const jobs = jobsWithin(budgets.ciJobs, fixed, wanted)
+  return {
+    steps: [...steps, { name: 'tests of the changes', jobs }],
+    postponed: wanted.filter(job => !jobs.includes(job)),
+  }
 }

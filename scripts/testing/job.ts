@@ -39,7 +39,6 @@ export interface Job {
 export interface Step {
   readonly name: string
   readonly jobs: readonly Job[]
-  readonly budgetSeconds?: number | undefined
 }
 
 export function sumCounts(all: readonly Counts[]): Counts {

@@ -1,79 +1,140 @@
 /** What CI runs for every commit, how long that should take, and which files need special care. */
 
 /**
- * The system tests and outside suites of every run. All others rotate. While a feature is being
- * built, its folder of cases belongs here from the commit with which it passes.
+ * The system tests and outside suites of every change of code. While a feature is being built, its
+ * folder of cases belongs here from the commit with which it passes.
  */
 export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
   'both promises': ['test/system/upgrade/promises-last.test.ts', 'shared/released'],
-  'an upgrade from the last release': [
-    'test/system/upgrade/last-release.test.ts',
-    'test/system/upgrade/containers.test.ts',
-    'test/system/upgrade/compose-mounts.test.ts',
-  ],
+  'an upgrade from the last release': ['test/system/upgrade/last-release.test.ts'],
   'closed defaults': ['shared/faults/closed', 'shared/faults/closed/open-host'],
-  Docker: ['test/system/docker/stack.test.ts', 'test/system/docker/survivors.test.ts'],
-  systemd: ['test/system/service/service.test.ts'],
   'the sandbox': ['test/system/functions/hostile.test.ts'],
-  'the firewall': [
-    'test/system/network/apart.test.ts',
-    'test/system/network/udp.test.ts',
-    'test/system/closed/host.test.ts',
-  ],
-  volumes: [
-    'test/system/docker/service-volumes.test.ts',
-    'test/system/cluster/volume-failover.test.ts',
-  ],
-  'random commands': ['test/system/operator/short-run.test.ts'],
-  backups: ['test/system/offsite/offsite.test.ts'],
-  'the console': ['test/system/console/console.test.ts'],
-  'a recipe': ['test/system/recipes/postgresql.test.ts'],
+  'the firewall': ['test/system/network/udp.test.ts', 'test/system/closed/host.test.ts'],
+  'containers with volumes': ['test/system/docker/service-volumes.test.ts'],
 }
 
-/**
- * The rest is split into this many parts, and the commit chooses one of them. The tests of the
- * changed folders may take as long as one more part.
- */
-export const partCount = 20
+/** All other binary and slow tests are split into this many parts, and the commit chooses one. */
+export const partCount = 24
 
-/** For each folder of `src`, the slow tests whose name contains one of these words. */
+/**
+ * For each folder of `src`, the binary and slow tests whose name contains one of these words. The
+ * binary tests in the folder of `test` with the same name need no entry.
+ */
 export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   'access-log': ['clients/proxies', 'faults/everyday'],
-  api: ['system/access/', 'cluster/tokens', 'long/fuzz-api', 'faults/input', 'shared/cases'],
+  api: [
+    'test/e2e/refusals',
+    'test/e2e/admin-address',
+    'cluster-e2e/admin-model',
+    'system/access/',
+    'cluster/tokens',
+    'long/fuzz-api',
+    'faults/input',
+    'shared/cases',
+  ],
   'api/deploy-records': [
+    'test/deploy/',
+    'operator/short-run',
     'compose/rollback',
     'compose/undo-release',
     'faults/releases',
     'faults/sequences',
   ],
-  'api/deploy': ['compose/overlaps', 'faults/deploys', 'faults/releases'],
+  'api/deploy': [
+    'test/deploy/',
+    'operator/short-run',
+    'compose/overlaps',
+    'faults/deploys',
+    'faults/releases',
+  ],
   'api/projects': ['long/projects', 'docker/projects', 'manual/staging'],
-  backup: ['cluster/restore-faults', 'manual/recovery', 'restore-released', 'faults/data'],
+  backup: [
+    'deploy/backups',
+    'cluster/restore-faults',
+    'manual/recovery',
+    'restore-released',
+    'faults/data',
+  ],
   'backup/one-app': ['manual/rename'],
   base: ['system/injection/', 'faults/containment'],
-  bundler: ['system/node/samples', 'long/forms', 'long/platforms', 'shared/zoo', 'windows/client'],
-  cli: ['system/cli/', 'system/client.', 'manual/commands', 'system/guide', 'faults/daily'],
-  'cli/compose': ['system/compose/', 'shared/compose', 'faults/compose', 'faults/meaning'],
+  bundler: [
+    'test/deploy/',
+    'e2e/odd-bundles',
+    'system/node/samples',
+    'long/forms',
+    'long/platforms',
+    'shared/zoo',
+    'windows/client',
+  ],
+  cli: [
+    'test/deploy/',
+    'system/cli/',
+    'system/client.',
+    'manual/commands',
+    'system/guide',
+    'faults/daily',
+  ],
+  'cli/compose': [
+    'upgrade/compose-mounts',
+    'system/compose/',
+    'shared/compose',
+    'faults/compose',
+    'faults/meaning',
+  ],
   'cli/apps/volumes': ['windows/client'],
   'cli/deploy/build': ['node/prebuilt-addons'],
-  'cli/deploy': ['docker/builds', 'docker/deploy-image', 'compose/overlaps', 'faults/deploys'],
+  'cli/deploy': [
+    'operator/short-run',
+    'docker/builds',
+    'docker/deploy-image',
+    'compose/overlaps',
+    'faults/deploys',
+  ],
   'cli/service': ['system/service/', 'upgrade/way-back'],
-  cluster: ['cluster/members', 'cluster/join-machines', 'cluster/wiped', 'upgrade/floor'],
+  cluster: [
+    'test/cluster-e2e/',
+    'cluster/members',
+    'cluster/join-machines',
+    'cluster/wiped',
+    'upgrade/floor',
+  ],
   compat: ['docker/v1-images', 'docker/formats'],
   config: ['faults/input'],
   console: ['system/console/'],
-  exec: ['system/functions/', 'faults/services', 'faults/starts'],
+  exec: ['test/e2e/', 'system/functions/', 'faults/services', 'faults/starts'],
   'exec/process/namespaces': ['system/tools/'],
-  'exec/docker': ['system/docker/', 'faults/containers', 'faults/hosts'],
-  gateway: ['system/clients/', 'upgrade/same-calls', 'long/fuzz-calls', 'faults/http'],
+  'exec/docker': ['upgrade/containers', 'system/docker/', 'faults/containers', 'faults/hosts'],
+  gateway: [
+    'test/e2e/',
+    'cluster-e2e/routing',
+    'system/clients/',
+    'upgrade/same-calls',
+    'long/fuzz-calls',
+    'faults/http',
+  ],
   health: ['cluster/status', 'service/doctor', 'functions/doctor'],
   history: ['console/app'],
-  http: ['system/clients/', 'upgrade/same-calls', 'long/gigabyte', 'faults/http', 'faults/edge'],
+  http: [
+    'test/e2e/',
+    'system/clients/',
+    'upgrade/same-calls',
+    'long/gigabyte',
+    'faults/http',
+    'faults/edge',
+  ],
   keys: ['access/rotation'],
-  lb: ['chaos/calls', 'long/balancer-model', 'long/herd', 'faults/scaling'],
+  lb: [
+    'cluster-e2e/routing',
+    'cluster-e2e/affinity',
+    'cluster-e2e/scale',
+    'chaos/calls',
+    'long/balancer-model',
+    'long/herd',
+    'faults/scaling',
+  ],
   linux: ['system/linux/', 'system/network/'],
-  logs: ['system/node/addons', 'faults/everyday', 'manual/disk'],
-  metrics: ['service/alerts', 'service/dashboard'],
+  logs: ['e2e/logs', 'e2e/syslog', 'system/node/addons', 'faults/everyday', 'manual/disk'],
+  metrics: ['cluster-e2e/monitoring', 'service/alerts', 'service/dashboard'],
   model: ['upgrade/last-release', 'upgrade/next-version', 'compose/reference'],
   network: [
     'system/network/',
@@ -87,15 +148,36 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'faults/apart',
     'faults/network',
   ],
-  node: ['cluster/starting', 'cluster/drill', 'faults/production'],
+  node: [
+    'test/e2e/',
+    'test/cluster-e2e/',
+    'cluster/starting',
+    'cluster/drill',
+    'faults/production',
+  ],
   offsite: ['system/offsite/', 'upgrade/offsite', 'faults/offsite'],
-  ports: ['private-ports', 'docker/any-port', 'published', 'faults/databases'],
+  ports: [
+    'recipes/postgresql',
+    'private-ports',
+    'docker/any-port',
+    'published',
+    'faults/databases',
+  ],
   processes: ['cluster/processes', 'docker/enter', 'compose/life', 'faults/background'],
-  queue: ['chaos/queue', 'long/queue-model', 'long/fairness', 'faults/calls'],
-  raft: ['shared/raft', 'long/sim', 'chaos/faults'],
+  queue: [
+    'e2e/queue',
+    'e2e/schedules',
+    'chaos/queue',
+    'long/queue-model',
+    'long/fairness',
+    'faults/calls',
+  ],
+  raft: ['test/cluster-e2e/', 'shared/raft', 'long/sim', 'chaos/faults'],
   redis: ['system/redis/', 'shared/redis/', 'chaos/redis'],
-  rollout: ['cluster/rollouts', 'system/groups/', 'faults/deploys'],
+  rollout: ['rollouts', 'system/groups/', 'faults/deploys'],
   runtime: [
+    'test/e2e/',
+    'deploy/runtimes',
     'system/on-node/',
     'upgrade/same-calls',
     'shared/zoo',
@@ -107,6 +189,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   ],
   status: ['cluster/status'],
   store: [
+    'test/cluster-e2e/',
     'system/store/',
     'long/sim',
     'long/store-crash',
@@ -125,10 +208,28 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   wire: ['upgrade/promises', 'system/client.'],
 }
 
-/** Seconds on two idle cores. Going over a budget prints a warning, and never fails a run. */
+/** The same for the paths outside `src` that begin like this. */
+export const testsOfPath: Readonly<Record<string, readonly string[]>> = {
+  '.github/': ['workflow'],
+  'CHANGELOG.md': ['shared/released'],
+  'build.ts': ['test:install', 'system/windows/', 'system/client.'],
+  'docs/guide/': ['system/guide'],
+  'docs/topics/clusters.md': ['cli/scale-script'],
+  'examples/': ['docs-examples'],
+  'package-lock.json': ['test:install', 'shared/zoo'],
+  'packaging/': ['test:install', 'system/service/'],
+  'scripts/build/': ['test:install', 'system/windows/'],
+}
+
+/** Seconds on two cores. Going over a budget prints a warning, and never fails a run. */
 export const budgets = {
-  quick: { setup: 20, source: 240, smoke: 40, total: 5 * 60 },
-  ci: { setup: 60, checks: 120, binary: 600, everyRun: 540, rotating: 390, total: 40 * 60 },
+  quick: 4 * 60,
+  ci: 25 * 60,
+  /**
+   * What the jobs of an ordinary run may take by their recorded times. The rest of `ci` is for the
+   * setup, and for a slow machine, which takes up to 1.7 times as long.
+   */
+  ciJobs: 14 * 60,
 } as const
 
 /** These tests inject faults against Raft's real timeouts, so no other cluster runs beside them. */

@@ -10,8 +10,7 @@ const idlePeriodMs = 400
 
 export interface RunOptions {
   readonly slots?: Slots | undefined
-  /** Setup is all that happened before the first job. */
-  readonly budget?: { readonly setup: number; readonly total: number } | undefined
+  readonly budgetSeconds?: number | undefined
   onPassed(job: Job, outcome: Outcome): void
 }
 
@@ -86,16 +85,16 @@ export async function runSteps(steps: readonly Step[], options: RunOptions): Pro
   const reportOf = (step: Step): StepReport => {
     const own = finished.filter(({ job }) => step.jobs.includes(job))
     const seconds = own.reduce((sum, { shareSeconds }) => sum + shareSeconds, 0)
-    return { ...step, ...sumCounts(own), seconds }
+    return { name: step.name, ...sumCounts(own), seconds }
   }
   for (const outcome of finished) {
     if (outcome.failed > 0) console.log(formatFailure(outcome.job.name, outcome))
   }
   const counts = sumCounts(finished)
   const table = formatSteps([
-    { ...setup, budgetSeconds: options.budget?.setup },
+    setup,
     ...steps.filter(step => step.jobs.length > 0).map(reportOf),
-    { name: 'total', ...counts, seconds: process.uptime(), budgetSeconds: options.budget?.total },
+    { name: 'total', ...counts, seconds: process.uptime(), budgetSeconds: options.budgetSeconds },
   ])
   console.log(`\n${table}\n`)
   return counts

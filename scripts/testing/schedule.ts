@@ -73,10 +73,22 @@ export function batchesOf(files: readonly string[], timeOf: (file: string) => Ti
   return batches
 }
 
+function needsMachine({ sharing }: Job): boolean {
+  return sharing === 'alone' || sharing === 'sensitive'
+}
+
 /** Estimates by how many seconds a job lengthens a run on two cores. */
-export function costOf({ sharing, expected }: Job): number {
-  if (sharing === 'alone' || sharing === 'sensitive') return expected.seconds
-  return Math.max(expected.cpuSeconds / 2, expected.seconds / slotsFor(2).whileIdle)
+function costOf(job: Job): number {
+  const { seconds, cpuSeconds } = job.expected
+  return needsMachine(job) ? seconds : Math.max(cpuSeconds / 2, seconds / slotsFor(2).whileIdle)
+}
+
+/** Estimates how long a run takes on two cores. Even a job that mostly waits must end in it. */
+export function secondsOf(jobs: readonly Job[]): number {
+  const total = (some: readonly Job[]): number => some.reduce((sum, job) => sum + costOf(job), 0)
+  const others = jobs.filter(job => !needsMachine(job))
+  const durations = others.map(({ expected }) => expected.seconds)
+  return total(jobs.filter(needsMachine)) + Math.max(total(others), ...durations)
 }
 
 /** Splits jobs into parts that take about equally long. */

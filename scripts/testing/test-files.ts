@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { Glob } from 'bun'
+import type { Inputs } from './changes.ts'
 import { root } from './command.ts'
 
 /** Tests get the path of the compiled binary only from these modules. */
@@ -20,32 +21,40 @@ export interface TestFiles {
 }
 
 const transpiler = new Bun.Transpiler({ loader: 'ts' })
-const scanned = new Map(binaryModules.map(path => [path, true]))
+const scanned = new Map<string, Inputs>()
 
 /** The recursion ends because the linter forbids import cycles. */
-function needsBinary(path: string): boolean {
-  if (!/^(test|bench|scripts)\/.*\.ts$/.test(path)) return false
-  const result = scanned.get(path) ?? localImportsOf(path).some(needsBinary)
-  scanned.set(path, result)
-  return result
+export function inputsOf(path: string): Inputs {
+  return scanned.getOrInsertComputed(path, () => {
+    if (!/^(test|bench|scripts)\/.*\.ts$/.test(path)) return { modules: [], pages: [] }
+    const { imports, pages } = scan(path)
+    const all = [{ modules: [path], pages }, ...imports.map(inputsOf)]
+    return {
+      modules: [...new Set(all.flatMap(inputs => inputs.modules))],
+      pages: [...new Set(all.flatMap(inputs => inputs.pages))],
+    }
+  })
 }
 
-function localImportsOf(path: string): string[] {
+function scan(path: string): { imports: string[]; pages: string[] } {
   try {
-    return transpiler
-      .scanImports(readFileSync(join(root, path), 'utf8'))
+    const text = readFileSync(join(root, path), 'utf8')
+    const imports = transpiler
+      .scanImports(text)
       .filter(imported => imported.path.startsWith('.'))
       .map(imported => join(dirname(path), imported.path))
+    return { imports, pages: text.match(/\w[\w/-]*\.md(?=['`])/g) ?? [] }
   } catch {
     // The test itself reports a missing module or a syntax error, with its position.
-    return []
+    return { imports: [], pages: [] }
   }
 }
 
 function kindOf(path: string): keyof TestFiles {
   if (path.startsWith('test/system/')) return 'system'
   if (path.startsWith('test/smoke/')) return 'smoke'
-  return needsBinary(path) ? 'binary' : 'source'
+  const { modules } = inputsOf(path)
+  return binaryModules.some(module => modules.includes(module)) ? 'binary' : 'source'
 }
 
 /** Without words, every name matches. */

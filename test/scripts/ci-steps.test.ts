@@ -1,77 +1,103 @@
-/** No test may fall between the tiers, or out of the rotation. */
+/** No test may fall between the tiers, or out of the rotation, and no run may grow too long. */
 import { expect, test } from 'bun:test'
-import { readdirSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { Glob } from 'bun'
-import { planCi } from '../../scripts/testing/ci-steps.ts'
+import { planCi, type Scope, scopeOf } from '../../scripts/testing/ci-steps.ts'
 import { root } from '../../scripts/testing/command.ts'
-import { inEveryRun, partCount, testsOfFolder } from '../../scripts/testing/plan.ts'
-import { costOf } from '../../scripts/testing/schedule.ts'
+import * as plan from '../../scripts/testing/plan.ts'
+import { secondsOf } from '../../scripts/testing/schedule.ts'
 import { findTestFiles } from '../../scripts/testing/test-files.ts'
 
-function planOf(part: number | 'all', paths: string[] = [], commit = 'a1') {
-  const { steps, postponed } = planCi(part, { commit, paths }, { prefix: [], bun: [] })
-  return { jobs: steps.flatMap(step => step.jobs), postponed }
+const files = findTestFiles()
+
+function planOf(scope: Scope, paths: string[] = [], commit = 'a1') {
+  const change = { commit, paths, isComplete: true }
+  const { steps, postponed } = planCi(scope, change, files, { prefix: [], bun: [] })
+  const jobs = steps.flatMap(step => step.jobs)
+  return { jobs, names: jobs.map(job => job.name), postponed: postponed.map(job => job.name) }
 }
 
-function namesOf(...args: Parameters<typeof planOf>): string[] {
-  return planOf(...args).jobs.map(job => job.name)
-}
-
-const parts = Array.from({ length: partCount }, (_, index) => namesOf(index + 1))
+const all = planOf('all').names
+const parts = Array.from({ length: plan.partCount }, (_, index) => planOf(index + 1))
+const everyFolder = Object.keys(plan.testsOfFolder).map(folder => `src/${folder}/file.ts`)
+const partWithout = (name: string) => 1 + parts.findIndex(({ names }) => !names.includes(name))
 
 test('--all runs each test file once, itself or through npm test', () => {
-  const { source, smoke } = findTestFiles()
-  const own = namesOf('all').filter(name => name.endsWith('.test.ts'))
+  const own = all.filter(name => name.endsWith('.test.ts'))
   const existing = [...new Glob('test/**/*.test.ts').scanSync({ cwd: root })]
-  expect([...source, ...smoke, ...own].sort()).toEqual(existing.sort())
+  expect([...files.source, ...files.smoke, ...own].sort()).toEqual(existing.sort())
 })
 
 test('the parts together run what --all runs', () => {
-  expect([...new Set(parts.flat())].sort()).toEqual(namesOf('all').sort())
+  expect(new Set(parts.flatMap(part => part.names))).toEqual(new Set(all))
 })
 
-test('every part has npm test, the checks, the binary tests and the listed slow tests', () => {
+test('every part has npm test, the checks and the listed tests, and has time to spare', () => {
   const checks = ['npm test', 'npm run types', 'npm run lint']
-  const wanted = [...checks, ...findTestFiles().binary, ...Object.values(inEveryRun).flat()]
-  for (const part of parts) expect(wanted.filter(name => !part.includes(name))).toEqual([])
+  const wanted = [...checks, ...Object.values(plan.inEveryRun).flat()]
+  for (const { names, jobs } of parts) {
+    expect(wanted.filter(name => !names.includes(name))).toEqual([])
+    expect(secondsOf(jobs)).toBeLessThan(plan.budgets.ciJobs)
+  }
 })
 
-test('the table has a row for each folder of src, and only real folders and tests', () => {
-  const folders = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
-  const top = folders.filter(path => !/[./]/.test(path))
-  expect(top.filter(folder => !(folder in testsOfFolder))).toEqual([])
-  expect(Object.keys(testsOfFolder).filter(folder => !folders.includes(folder))).toEqual([])
-  const names = namesOf('all')
-  const words = Object.values(testsOfFolder).flat()
-  expect(words.filter(word => !names.some(name => name.includes(word)))).toEqual([])
+test('the tables have a row for each folder of src, and only real paths and tests', () => {
+  const top = readdirSync(join(root, 'src')).filter(name => !name.includes('.'))
+  expect(top.filter(folder => !(folder in plan.testsOfFolder))).toEqual([])
+  const folders = Object.keys(plan.testsOfFolder).map(folder => `src/${folder}`)
+  const paths = [...folders, ...Object.keys(plan.testsOfPath)]
+  expect(paths.filter(path => !existsSync(join(root, path)))).toEqual([])
+  const words = [plan.testsOfFolder, plan.testsOfPath].flatMap(Object.values).flat()
+  expect(words.filter(word => !all.some(name => name.includes(word)))).toEqual([])
 })
 
-test('a run has the slow tests of a changed folder and a changed slow test, each once', () => {
-  const [changedTest, ofFolder] = ['test/system/docs.test.ts', 'test/system/tls/acme.test.ts']
-  const part = 1 + parts.findIndex(one => !one.includes(changedTest) && !one.includes(ofFolder))
-  const names = namesOf(part, ['src/tls/missing.ts', changedTest, 'README.md'])
-  expect(names).toEqual(expect.arrayContaining([changedTest, ofFolder]))
-  expect(new Set(names).size).toBe(names.length)
-  expect(namesOf(part, ['README.md'])).toEqual(parts[part - 1] ?? [])
+test.each([
+  ['src/tls/new.ts', 'test/system/tls/acme.test.ts'],
+  ['src/tls/new.ts', 'test/tls/https.test.ts'],
+  ['src/logs/new.ts', 'test/e2e/syslog.test.ts'],
+  ['test/system/docs.test.ts', 'test/system/docs.test.ts'],
+  ['test/deploy/runtime-samples.ts', 'test/deploy/runtimes.test.ts'],
+  ['docs/fn/contract.md', 'test/system/docs.test.ts'],
+])('a change of %s adds %s', (path, name) => {
+  const { names } = planOf(partWithout(name), [path])
+  expect(names.filter(one => one === name)).toEqual([name])
 })
 
-test('a large change adds about one part, and the commit chooses what is postponed', () => {
-  const paths = Object.keys(testsOfFolder).map(folder => `src/${folder}/file.ts`)
-  const costOfRun = ({ jobs }: ReturnType<typeof planOf>) =>
-    jobs.reduce((sum, job) => sum + costOf(job), 0)
-  const [large, usual] = [planOf(1, paths), planOf(1)]
-  const onePart = (costOfRun(planOf('all')) - costOfRun(usual)) / (partCount - 1)
-  expect((costOfRun(large) - costOfRun(usual)) / onePart).toBeCloseTo(1, 1)
-  expect(large.postponed.length).toBeGreaterThan(0)
-  expect(large.postponed.filter(job => large.jobs.includes(job))).toEqual([])
-  expect(namesOf(1, paths, 'b2')).not.toEqual(namesOf(1, paths))
+test('a change of every folder fills the budget, and the commit chooses what is postponed', () => {
+  const changedTest = 'test/system/docs.test.ts'
+  const [part, paths] = [partWithout(changedTest), [...everyFolder, changedTest]]
+  const { jobs, names, postponed } = planOf(part, paths)
+  expect(secondsOf(jobs)).toBeWithin(plan.budgets.ciJobs - 10, plan.budgets.ciJobs + 0.01)
+  expect(names).toContain(changedTest)
+  expect(postponed).not.toBeEmpty()
+  expect(postponed.filter(name => names.includes(name))).toEqual([])
+  expect(planOf(part, paths, 'b2').names).not.toEqual(names)
   expect(planOf('all', paths).postponed).toEqual([])
 })
 
+test.each([
+  [['README.md', 'docs/images/console.png', 'scripts/release/results.json'], true, 'documents'],
+  [['README.md'], false, 2],
+  [['README.md', 'src/main.ts'], true, 2],
+  [['test/fixtures/page.md'], true, 2],
+  [[], true, 2],
+] as const)('the scope of %j, if complete is %p, is %p', (paths, isComplete, scope) => {
+  expect(scopeOf({ commit: '1', paths, isComplete })).toBe(scope)
+})
+
+test('a change of documents runs only their tests', () => {
+  const { names } = planOf('documents', ['docs/recipes/django.md', 'CHANGELOG.md'])
+  expect(names.slice(1).sort()).toEqual(['shared/released', 'test/system/recipes/django.test.ts'])
+  const readers = ['test/docs.test.ts', 'test/generated-docs.test.ts', 'test/tidy.test.ts']
+  const change = { commit: 'a1', paths: [], isComplete: true }
+  const only = { ...files, source: ['test/raft/paper.test.ts', ...readers] }
+  const { steps } = planCi('documents', change, only, { prefix: [], bun: [] })
+  expect(steps[0]?.jobs.map(job => job.name)).toEqual(['test/docs.test.ts and 2 more'])
+})
+
 test('a file is a binary test if it imports a helper that starts the binary', () => {
-  const { source, binary } = findTestFiles()
-  expect(binary).toContain('test/cli/argument-bytes.test.ts')
-  expect(binary).toContain('test/uptime/no-quorum.test.ts')
-  expect(source).toContain('test/raft/paper.test.ts')
+  expect(files.binary).toContain('test/cli/argument-bytes.test.ts')
+  expect(files.binary).toContain('test/uptime/no-quorum.test.ts')
+  expect(files.source).toContain('test/raft/paper.test.ts')
 })

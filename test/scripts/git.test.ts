@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { readChange } from '../../scripts/testing/git.ts'
 
-test('CI looks at the files that are not pushed, or else at those of the last commit', () => {
+test('CI looks at the files that are not pushed, or else at those of recent commits', () => {
   const cwd = mkdtempSync(join(tmpdir(), 'fnd-git-'))
   using _ = { [Symbol.dispose]: () => rmSync(cwd, { recursive: true }) }
   const env = { PATH: process.env.PATH, HOME: cwd }
@@ -17,19 +17,20 @@ test('CI looks at the files that are not pushed, or else at those of the last co
   }
   git('init')
   commit('a')
-  expect(readChange(cwd).paths).toEqual([])
-
   commit('b')
+  const guessed = { paths: ['b', 'a'], isComplete: false }
+  expect(readChange(cwd)).toMatchObject(guessed)
   git('branch pushed')
   git('branch --set-upstream-to pushed')
-  expect(readChange(cwd).paths).toEqual(['b'])
+  expect(readChange(cwd)).toMatchObject(guessed)
 
   commit('c')
   commit('d')
-  expect(readChange(cwd).paths).toEqual(['c', 'd'])
+  expect(readChange(cwd)).toMatchObject({ paths: ['c', 'd'], isComplete: true })
   expect(readChange(cwd, 'HEAD~3').paths).toEqual(['b', 'c', 'd'])
   expect(() => readChange(cwd, 'nowhere')).toThrow('--since nowhere is not a commit')
 
   git('mv a moved')
-  expect(readChange(cwd, 'HEAD').paths).toEqual(['a', 'moved'])
+  writeFileSync(join(cwd, 'untracked'), '')
+  expect(readChange(cwd, 'HEAD').paths).toEqual(['a', 'moved', 'untracked'])
 })
