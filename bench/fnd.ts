@@ -34,7 +34,7 @@ const writersMax = 16
 export class BenchServer extends Launcher {
   readonly port: number
   readonly url: string
-  readonly #program: string
+  readonly program: string
 
   constructor(port: number, env: Variables, program = binary) {
     const url = `http://127.0.0.1:${port}`
@@ -42,12 +42,12 @@ export class BenchServer extends Launcher {
     super(mkdtempSync(join(tmpdir(), 'fnd-bench-')), { ...own, ...env })
     this.port = port
     this.url = url
-    this.#program = program
+    this.program = program
   }
 
   /** Starts the process without waiting for it. `join` is the peer port of a member. */
   spawn(join?: number): void {
-    this.launch([this.#program, ...(join === undefined ? [] : ['--join', `127.0.0.1:${join}`])])
+    this.launch([this.program, ...(join === undefined ? [] : ['--join', `127.0.0.1:${join}`])])
   }
 
   /**
@@ -56,7 +56,7 @@ export class BenchServer extends Launcher {
    */
   spawnAsDaemon(): void {
     // Ctrl-C does not reach another session, so the server stops when this process exits.
-    this.launch(['setpriv', '--pdeathsig', 'TERM', 'setsid', this.#program])
+    this.launch(['setpriv', '--pdeathsig', 'TERM', 'setsid', this.program])
   }
 
   /** Polls /healthz every millisecond, because benchmarks measure the time until it responds. */
@@ -76,8 +76,8 @@ export class BenchFnd extends BenchServer implements AsyncDisposable {
     return fnd
   }
 
-  static async startAsDaemon(): Promise<BenchFnd> {
-    const fnd = new BenchFnd(await freePort(), {})
+  static async startAsDaemon(env: Variables = {}, program = binary): Promise<BenchFnd> {
+    const fnd = new BenchFnd(await freePort(), env, program)
     fnd.spawnAsDaemon()
     await fnd.waitUntilHealthy()
     return fnd
@@ -89,7 +89,7 @@ export class BenchFnd extends BenchServer implements AsyncDisposable {
   }
 
   async deploy(name: string, source: string, flags: readonly string[] = []): Promise<Deployed> {
-    return deployFrom(this.dir, this.environment, name, source, flags)
+    return deployFrom(this.dir, this.environment, name, source, flags, this.program)
   }
 
   /** Stores further functions of the same bundle. */

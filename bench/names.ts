@@ -18,6 +18,7 @@ export const benchmarks: Readonly<Record<string, string>> = {
   https: 'HTTPS and HTTP/2, against nginx and Caddy',
   idle: 'the cost of a node without requests',
   image: 'deploys of large images',
+  'last-release': 'warm calls and cold starts, against the last release',
   log: 'appends to the Raft log',
   logs: 'writing and searching the logs of apps',
   memory: 'the memory of the server and its instances',
