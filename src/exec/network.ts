@@ -18,7 +18,11 @@ export interface NetworkedProcess extends Disposable {
   addPort(port: number): void
   /** Opens a socket of the process to its app, and closes it to other apps and other machines. */
   addSocket(socket: BoundSocket): Disposable
+  /** Reports the UDP sockets to which the kernel has given a port without a `bind`. */
+  watchSenders(onSocket: OnSocket): void
 }
+
+export type OnSocket = (inode: string, socket: BoundSocket) => void
 
 export interface BoundSocket {
   readonly protocol: 'tcp' | 'udp'

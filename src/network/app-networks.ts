@@ -176,7 +176,11 @@ export class AppNetworks implements Disposable {
     if (process === undefined) return undefined
     resources.use(this.firewall.refusals?.watchProcess(uid, this.hostAccess.reporterOf(spec, note)))
     const added = resources.move()
-    return { ...process, [Symbol.dispose]: () => added.dispose() }
+    return {
+      ...process,
+      watchSenders: onSocket => void added.use(this.firewall.senders?.watchProcess(uid, onSocket)),
+      [Symbol.dispose]: () => added.dispose(),
+    }
   }
 
   #addContainer(

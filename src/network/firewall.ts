@@ -11,6 +11,7 @@ import { SyscallError } from '../linux/errors.ts'
 import type { Table } from '../linux/nftables/table.ts'
 import type { FirewallGaps } from '../model/network/firewall-gaps.ts'
 import { Refusals } from './host/refusals.ts'
+import { Senders } from './host/senders.ts'
 import { defaultTtl } from './host-routes.ts'
 import { type HostSet, hostTable } from './host-rules.ts'
 import { LoopbackGuard } from './loopback-guard.ts'
@@ -33,8 +34,9 @@ export class Firewall implements Disposable {
   /** The TTL of a packet that the host has forwarded for a machine with the same default TTL. */
   readonly foreignTtl = defaultTtl() - 1
   readonly loopback = new LoopbackGuard()
-  /** Set together with the table. */
+  /** These are set together with the table. */
   refusals: Refusals | undefined
+  senders: Senders | undefined
   readonly #deps: FirewallDeps
   /** The table, or the reason why this host can have none. */
   #opened: OpenedTable<HostSet> | string | undefined
@@ -100,6 +102,7 @@ export class Firewall implements Disposable {
     if (typeof this.#opened === 'object') this.#opened.table[Symbol.dispose]()
     this.#opened = 'fnd has stopped'
     this.refusals?.[Symbol.dispose]()
+    this.senders?.[Symbol.dispose]()
     this.loopback[Symbol.dispose]()
   }
 
@@ -110,8 +113,9 @@ export class Firewall implements Disposable {
     const name = `fnd-${randomBytes(4).toString('hex')}`
     try {
       this.refusals ??= new Refusals()
-      const { logGroup } = this.refusals
-      return openTable(redirect => hostTable(name, this.foreignTtl, redirect, logGroup))
+      this.senders ??= new Senders()
+      const logGroups = { refusals: this.refusals.logGroup, senders: this.senders.logGroup }
+      return openTable(redirect => hostTable(name, this.foreignTtl, redirect, logGroups))
     } catch (cause) {
       return refusalOf(cause)
     }

@@ -32,6 +32,8 @@ import {
   inputRules,
   labelBySocket,
   rememberPeer,
+  reportSender,
+  senderChain,
   socketChains,
   socketSets,
 } from './host/socket-rules.ts'
@@ -91,15 +93,22 @@ const isUnlabelled = hasBits(label, wordBytes(0), wordBytes(labelBit))
 const goesToBridge = equals(fields.outputInterfaceKind, interfaceBytes('bridge'))
 const labelByAddress = setFromMap(targets.priority, 'address_labels', destination)
 
+interface LogGroups {
+  /** Gets the packets that may not reach the host. */
+  readonly refusals?: number | undefined
+  /** Gets a datagram of each socket that the table does not know. */
+  readonly senders?: number | undefined
+}
+
 /**
  * A SYN from another app's process gets the TTL `foreignTtl`, which containers refuse. A container
- * cannot see the sender's uid. `logGroup` gets the packets that may not reach the host.
+ * cannot see the sender's uid.
  */
 export function hostTable(
   name: string,
   foreignTtl: number,
   redirect: Redirect,
-  logGroup?: number,
+  logGroups: LogGroups = {},
 ): TableDefinition<HostSet> {
   const names = redirectRules(redirect)
   const markAsForeign = [
@@ -111,7 +120,8 @@ export function hostTable(
   const chains: TableDefinition['chains'] = {
     ...names.chains,
     ...socketChains,
-    ...accessChains(logGroup),
+    ...accessChains(logGroups.refusals),
+    report_sender: senderChain(logGroups.senders),
     early_output: {
       hook: earlyOutput,
       rules: [
@@ -131,6 +141,7 @@ export function hostTable(
     },
     label_datagram: {
       rules: [
+        reportSender,
         labelBySocket,
         [isIpv4, labelByAddress],
         [isUnlabelled, ...checkAccess],

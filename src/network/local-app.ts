@@ -96,7 +96,7 @@ export class LocalApp implements Disposable {
   }
 
   /** Throws a system error. */
-  addProcess(uid: number): NetworkedProcess {
+  addProcess(uid: number): Omit<NetworkedProcess, 'watchSenders'> {
     const { table, hostsFile } = this.#deps
     using adding = new DisposableStack()
     const process = { uid }

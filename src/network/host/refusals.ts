@@ -2,11 +2,9 @@
 import type { Note } from '../../exec/network.ts'
 import { receivingSockets } from '../../exec/process/sockets/listeners.ts'
 import { type LoggedPacket, PacketLog } from '../../linux/nftables/packet-log.ts'
-import { logTo } from '../../linux/nftables/rules.ts'
-import { Table } from '../../linux/nftables/table.ts'
 import type { HostRefusal } from '../../model/network/host-access.ts'
 import { loopbackFirstByte } from '../name-address.ts'
-import { isLasting } from '../open-table.ts'
+import { openLogIfSupported } from './open-log.ts'
 
 type Target = HostRefusal['target']
 export type OnRefusal = (target: Target) => void
@@ -76,19 +74,4 @@ export class Refusals implements Disposable {
 function isLoopback(address: Uint8Array): boolean {
   if (address.length === 4) return address[0] === loopbackFirstByte
   return address.every((byte, at) => byte === Number(at === address.length - 1))
-}
-
-/** The socket and the rule need one kernel module each. */
-function openLogIfSupported(onPacket: (packet: LoggedPacket) => void): PacketLog | undefined {
-  try {
-    using resources = new DisposableStack()
-    const log = resources.use(new PacketLog(onPacket))
-    const chains = { trial: { rules: [[logTo(log.group)]] } }
-    using _trial = new Table({ name: `fnd-trial-${log.group}`, isOwned: true, sets: {}, chains })
-    resources.move()
-    return log
-  } catch (cause) {
-    if (!isLasting(cause)) throw cause
-    return undefined
-  }
 }

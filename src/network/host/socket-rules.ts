@@ -6,7 +6,12 @@ import { isIPv4 } from 'node:net'
 import type { BoundSocket } from '../../exec/network.ts'
 import { IPPROTO_TCP, IPPROTO_UDP, LOOPBACK_IFINDEX } from '../../linux/constants.ts'
 import { NFPROTO_IPV4, NFPROTO_IPV6 } from '../../linux/nftables/constants.ts'
-import { type Element, type TableDefinition, wordBytes } from '../../linux/nftables/messages.ts'
+import {
+  type ChainDefinition,
+  type Element,
+  type TableDefinition,
+  wordBytes,
+} from '../../linux/nftables/messages.ts'
 import {
   accept,
   differs,
@@ -15,8 +20,10 @@ import {
   fields,
   isIn,
   isInMap,
+  isNotIn,
   jump,
   leaveChain,
+  logTo,
   type Rule,
   refuseDatagram,
   remember,
@@ -38,6 +45,8 @@ export const socketSets = {
   /** The port of such a UDP socket, and a peer with which it has lately exchanged a datagram. */
   flows: { key: ['port', 'address', 'port'], memory: flowMemory },
   flows6: { key: ['port', 'address6', 'port'], memory: flowMemory },
+  /** The unknown ports of processes that fnd has lately been told of. */
+  senders: { key: ['port'], memory: { timeoutMs: 2000, size: 2 ** 16 } },
 } as const
 
 export function socketElements(
@@ -102,6 +111,17 @@ export const rememberPeer: Rule = [
   jump('from_socket'),
 ]
 
+const comesFromProcess = isIn('instances', fields.uid)
+
+/** Tells fnd of a datagram that a process sends from a socket that the sets lack. */
+export const reportSender: Rule = [comesFromProcess, jump('report_sender')]
+
+export function senderChain(logGroup: number | undefined): ChainDefinition {
+  if (logGroup === undefined) return { rules: [] }
+  const isNew: Statement = [...isNotIn('senders', from.port), ...remember('senders', from.port)]
+  return { rules: [...socketRules(from, isInMap, leaveChain), [isNew, logTo(logGroup)]] }
+}
+
 export const inputRules: Rule[] = [
   [isSyn, isFromOutside, jump('check_client')],
   [isUdp, jump('check_datagram')],
@@ -109,7 +129,10 @@ export const inputRules: Rule[] = [
 
 export const socketChains: TableDefinition['chains'] = {
   label_socket: { rules: socketRules(to, (...key) => setFromMap(targets.priority, ...key)) },
-  from_socket: { rules: socketRules(from, isInMap, jump('add_peer')) },
+  from_socket: {
+    // The response to a socket's first datagram may arrive after fnd has added that socket.
+    rules: [[comesFromProcess, jump('add_peer')], ...socketRules(from, isInMap, jump('add_peer'))],
+  },
   add_peer: { rules: flowRules(from, to, remember) },
   check_client: { rules: socketRules(to, isInMap, resetConnection) },
   check_datagram: { rules: socketRules(to, isInMap, jump('to_socket')) },

@@ -288,6 +288,34 @@ print(reach(0, server.getsockname()[1]), reach(socket.IPPROTO_MPTCP, int(sys.arg
   expect(stdout).toBe('open closed\n')
 })
 
+test.each([
+  ['AF_INET', 0],
+  ['AF_INET6', 1],
+] as const)('a socket of %s that only sendto has bound gets only responses', async (family, at) => {
+  const script = `
+import socket, sys
+client = socket.socket(socket.${family}, socket.SOCK_DGRAM)
+server = (sys.argv[1], int(sys.argv[2]))
+client.sendto(b'first', server)
+client.recv(100)
+client.sendto(b'port %d' % client.getsockname()[1], server)
+client.recv(100)
+while True:
+    text, peer = client.recvfrom(100)
+    client.sendto(b'open', peer)
+    if text == b'end': break
+client.sendto(b'last', server)
+print(client.recv(100).decode())`
+  const server = await neighbour.serve('udp', theirs[at])
+  const earlier = (await neighbour.received()).length
+  const command = user.run(`exec shop/web -- python3 - ${theirs[at]} ${server}`, { stdin: script })
+  await until(async () => (await neighbour.received()).length === earlier + 2, 'it has a port')
+  const port = Number((await neighbour.received()).at(-1).replace('port ', ''))
+  await until(async () => (await neighbour.reach('udp', ours[at], port)) === 'closed', 'it closes')
+  expect(await host.reach('udp', ours[at], port, { text: 'end' })).toBe('open')
+  expect((await command).stdout).toBe('open\n')
+})
+
 test('a port that an instance has closed is free for the host again', async () => {
   const code = `import { createSocket } from 'node:dgram'
     export default () => new Promise(resolve => {

@@ -54,10 +54,15 @@ export function listeners(pid: number | 'thread-self'): { port: number; isLoopba
   return readListeners(pid).map(({ host, port }) => ({ port, isLoopback: isLoopback(host) }))
 }
 
-/** `host` is in hexadecimal. */
-function readListeners(
-  pid: number | 'thread-self',
-): { host: string; port: number; inode: string }[] {
+interface Row {
+  /** In hexadecimal. */
+  readonly host: string
+  readonly port: number
+  readonly uid: number
+  readonly inode: string
+}
+
+function readListeners(pid: number | 'thread-self'): Row[] {
   return ['tcp', 'tcp6'].flatMap(table => {
     const lines = unlessGone(() => readListenerLines(`/proc/${pid}/net/${table}`))
     return lines.map(parseLine)
@@ -69,22 +74,30 @@ function readListeners(
  * error instead of leaving any out.
  */
 export function receivingSockets(): { protocol: string; port: number; inode: string }[] {
-  return ['tcp', 'tcp6', 'udp', 'udp6'].flatMap(table => {
-    const [path, protocol] = [`/proc/thread-self/net/${table}`, table.slice(0, 3)]
-    // A kernel without IPv6 lacks two of the tables.
-    if (!existsSync(path)) return []
-    const lines =
-      protocol === 'tcp'
-        ? readListenerLines(path)
-        : readFileSync(path, 'latin1').split('\n').slice(1, -1)
-    return lines.map(line => ({ ...parseLine(line), protocol }))
-  })
+  return ['tcp', 'tcp6', 'udp', 'udp6'].flatMap(table =>
+    readOwnTable(table).map(row => ({ ...row, protocol: table.slice(0, 3) })),
+  )
 }
 
-function parseLine(line: string): { port: number; inode: string; host: string } {
+/** The UDP sockets that receive at all addresses. `connect` gives a socket a single address. */
+export function openDatagramSockets(): (Row & { readonly hosts: readonly string[] })[] {
+  return Object.entries({ udp: ['0.0.0.0'], udp6: ['::', '0.0.0.0'] }).flatMap(([table, hosts]) =>
+    readOwnTable(table).flatMap(row => (/^0+$/.test(row.host) ? { ...row, hosts } : [])),
+  )
+}
+
+function readOwnTable(table: string): Row[] {
+  const path = `/proc/thread-self/net/${table}`
+  // A kernel without IPv6 lacks two of the tables.
+  if (!existsSync(path)) return []
+  if (table.startsWith('tcp')) return readListenerLines(path).map(parseLine)
+  return readFileSync(path, 'latin1').split('\n').slice(1, -1).map(parseLine)
+}
+
+function parseLine(line: string): Row {
   const fields = line.trim().split(/\s+/)
   const [host = '', port = ''] = fields[1]?.split(':') ?? []
-  return { host, port: Number.parseInt(port, 16), inode: fields[9] ?? '' }
+  return { host, port: Number.parseInt(port, 16), uid: Number(fields[7]), inode: fields[9] ?? '' }
 }
 
 /** Listeners come first. The rest has a line for each connection, and can take 100 ms to read. */

@@ -45,9 +45,11 @@ export class ProcessSockets {
   connect(network: NetworkedProcess): void {
     this.#network = network
     if (this.binds !== undefined) this.binds.onNewPort = network.addPort
+    network.watchSenders((inode, socket) => this.#addOnce(inode, socket))
   }
 
   close(): void {
+    this.#network = undefined
     this.#calls.close()
     this.#cancelSweep?.()
     for (const added of this.#added.values()) added[Symbol.dispose]()
@@ -89,9 +91,13 @@ export class ProcessSockets {
 
   #add(fd: number, protocol: BoundSocket['protocol']): void {
     const name = localNameOf(fd)
-    const inode = String(fstatSync(fd).ino)
-    if (name === undefined || this.#network === undefined || this.#added.has(inode)) return
+    if (name === undefined) return
     const socket = { protocol, hosts: hostsOf(fd, name), port: name.readUInt16BE(2) }
+    this.#addOnce(String(fstatSync(fd).ino), socket)
+  }
+
+  #addOnce(inode: string, socket: BoundSocket): void {
+    if (this.#network === undefined || this.#added.has(inode)) return
     this.#added.set(inode, this.#network.addSocket(socket))
     if (this.#cancelSweep === undefined) this.#planSweep()
   }
