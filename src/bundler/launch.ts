@@ -48,6 +48,7 @@ type Launch = Pick<
   | 'concurrency'
   | 'nativeEnv'
   | 'clustered'
+  | 'noThreads'
   | 'connectingIp'
   | 'encodesBody'
 >
@@ -67,6 +68,7 @@ export function launchOf(entry: string, traced: Traced, hasWranglerConfig: boole
     ...cloudflareHeadersOf(traced, hasWranglerConfig),
     ...(hasAddon || all.some(one => nativeEnvUse.test(one)) ? { nativeEnv: true } : {}),
     ...(all.some(listensInWorkers) ? { clustered: true } : {}),
+    ...(traced.namesThreads ? {} : { noThreads: true }),
     ...(runsAsMain(code) ? { main: true } : {}),
     ...(isFdk ? { form: 'fdk' } : { concurrency: isLambda(code) ? 1 : moduleConcurrency }),
   }

@@ -17,7 +17,7 @@ export interface Overrides {
 const inferred: readonly string[] = [
   ...(['takes', 'routes', 'listens', 'main', 'form', 'platform', 'deno', 'clustered'] as const),
   ...(['nativeEnv', 'tsconfig', 'preloads', 'args', 'env', 'start'] as const),
-  ...(['connectingIp', 'encodesBody'] as const),
+  ...(['connectingIp', 'encodesBody', 'noThreads'] as const),
 ] satisfies (keyof Manifest)[]
 
 export function withOverrides(content: BundleContent, options: Overrides): BundleContent {

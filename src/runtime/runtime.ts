@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { Manifest } from '../model/manifests/manifest.ts'
 import { isDecodedByFetch } from './fixes/decoded.ts'
 import { globalDispatcher } from './fixes/dispatcher/choice.ts'
-import { preloadInChildren } from './fixes/inheritance.ts'
+import { preloadInChildren, preloadInNodeThreads } from './fixes/inheritance.ts'
 import { bundledPreload, fixesPreloadName, preloadName } from './fixes/names.ts'
 import type { ServerInterceptor } from './listen.ts'
 import { awslambda } from './platforms/lambda.ts'
@@ -13,10 +13,12 @@ import { WebSocketPair } from './websocket.ts'
 
 export function installRuntime(
   interceptor: ServerInterceptor,
-  { preloads }: Pick<Manifest, 'preloads'>,
+  { preloads, noThreads }: Pick<Manifest, 'preloads' | 'noThreads'>,
 ): void {
+  const fixesPath = join(import.meta.dir, 'bin', fixesPreloadName)
+  if (!noThreads) preloadInNodeThreads(fixesPath)
   // The preload has installed the fixes, but the function's variables have replaced `BUN_OPTIONS`.
-  preloadInChildren(join(import.meta.dir, 'bin', fixesPreloadName))
+  preloadInChildren(fixesPath)
   // The bundle's copy then does nothing. `writeRunFiles` puts this one beside the runtime.
   if (preloads?.includes(bundledPreload)) require(join(import.meta.dir, 'bin', preloadName))
   Object.assign(globalThis, { awslambda, WebSocketPair })

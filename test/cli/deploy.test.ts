@@ -53,6 +53,7 @@ describe('deploy of a file', () => {
       kind: 'module',
       traced: true,
       entry: 'hello.ts',
+      noThreads: true,
       concurrency: 100,
       node: { commonJs: true, needsLoader: true },
     })
@@ -162,6 +163,7 @@ describe('bundles', () => {
       traced: true,
       entry: 'func.js',
       form: 'fdk',
+      noThreads: true,
       main: true,
       node: {},
     })

@@ -48,6 +48,34 @@ test.each([
   expect(results).toEqual(Array(6).fill('TypeError: fetch failed,ok'))
 })
 
+const clients = {
+  'required.cjs': `exports.required = [
+      require('node-fetch'), require('node-fetch').default, require('undici').fetch,
+      require('isomorphic-fetch'), require('@vercel/fetch')(),
+      require('next/dist/compiled/node-fetch'),
+    ]`,
+  'all.mjs': `import nodeFetch, { Headers } from 'node-fetch'
+    import undici, { fetch, request } from 'undici'
+    import { required } from './required.cjs'
+    const clients = [nodeFetch, fetch, undici.fetch, (await import('undici')).fetch, ...required]
+    export default async () => {
+      const refusals = [...clients, request].map(one => one(import.meta.url).catch(e => e.message))
+      const url = process.env.FND_URL + '/healthz'
+      const statuses = clients.map(async one => (await one(url, { headers: new Headers() })).status)
+      return [...new Set(await Promise.all([...refusals, ...statuses]))].join()
+    }`,
+}
+
+test.each([
+  ['function', '--entry all.mjs'],
+  ['service', '--runtime embedded'],
+])("Bun's substitutes for missing packages read no file in a %s", async (name, flags) => {
+  const files = { ...clients, 'server.mjs': probes['server.mjs'], Procfile: 'web: node server.mjs' }
+  using user = new Workspace(fnd, files)
+  await user.ok(`deploy . --app substitutes --name ${name} ${flags}`)
+  expect(await user.get(`/t/substitutes/${name}`)).toBe('fetch failed,200')
+})
+
 test('the cause of a refused file URL says how to read files', async () => {
   const code = 'export default () => fetch(import.meta.url).catch(error => error.cause.message)'
   using user = new Workspace(fnd, { 'cause.mjs': code })

@@ -8,6 +8,7 @@ import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'n
 import { isBuiltin } from 'node:module'
 import { basename, dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { guardedNameOf } from '../../runtime/packages/guarded-substitutes.ts'
 import { packageName, type Resolved } from '../../runtime/packages/resolver.ts'
 import { substitutes } from '../../runtime/packages/substitutes.ts'
 import { withoutWebWorker } from '../../runtime/packages/web-worker.ts'
@@ -62,6 +63,8 @@ export interface Traced {
   readonly tsconfig: string | undefined
   /** Some of the code can start an HTTP server of Node. */
   readonly isServer: boolean
+  /** Some of the code names `node:worker_threads`. */
+  readonly namesThreads: boolean
   /** Some package works as on Node only with the preload of `runtime/fixes`. */
   readonly needsPreload: boolean
   /** Private files, such as `.env`, that the code references and that are left out. */
@@ -100,10 +103,10 @@ export function trace(entry: string, options: TraceOptions): Traced {
   for (const one of options.preloads ?? []) tracer.preload({ ...one, isNeeded: true })
   tracer.follow(entry)
   const { files, own, resolved, preloads, excluded, missing, withDynamicReads } = tracer
-  const { tsconfig, isServer, needsPreload } = tracer
+  const { tsconfig, isServer, namesThreads, needsPreload } = tracer
   const embedded = {
     ...structuredClone({ own, resolved, excluded, missing, withDynamicReads }),
-    ...{ files: new Map(files), preloads, tsconfig, isServer, needsPreload },
+    ...{ files: new Map(files), preloads, tsconfig, isServer, namesThreads, needsPreload },
   }
   tracer.followOtherRuntimes()
   const otherFiles = new Map(files.entries().filter(([path]) => !embedded.files.has(path)))
@@ -120,6 +123,7 @@ class Tracer {
   readonly withDynamicReads = new Set<string>()
   readonly missing = new Set<string>()
   isServer = false
+  namesThreads = false
   needsPreload = false
   tsconfig: string | undefined
   readonly #project: string
@@ -237,6 +241,7 @@ class Tracer {
     const isAsset = !isNeeded && !isUtf8(bytes) && (bytes[0] ?? 0) < 0xef
     if (isAsset) this.#undecoded.add(path)
     const text = isAsset ? bytes.toString('latin1') : decodeText(displayPath, bytes)
+    this.namesThreads ||= text.includes('worker_threads')
     if (sharesDispatcher(text) || text.includes('readdir')) this.needsPreload ||= this.#isPatching
     if (bytes[0] === 0xef || bytes[0] === 0xfe || bytes[0] === 0xff) {
       this.files.set(path, new TextEncoder().encode(text))
@@ -317,6 +322,7 @@ class Tracer {
 
   #readPackaged(path: string, packageDir: string): void {
     const text = readFileSync(path, 'utf8')
+    this.namesThreads ||= text.includes('worker_threads')
     if (withoutWebWorker(text) !== text || sharesDispatcher(text)) {
       this.needsPreload ||= this.#isPatching
     }
@@ -348,7 +354,10 @@ class Tracer {
     const found = this.#resolve(specifier, from, isRequire)
     if (found === undefined) return false
     // A package that is not installed may have a substitute, for which Bun gives only a name.
-    if (!isAbsolute(found)) return true
+    if (!isAbsolute(found)) {
+      if (guardedNameOf(specifier) !== undefined) this.needsPreload ||= this.#isPatching
+      return true
+    }
     if (ignoresCase() && specifier.startsWith('.')) {
       if (isMiscased(resolve(dirname(from), specifier), realpathSync.native(found))) return false
     }

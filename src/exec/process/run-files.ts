@@ -1,7 +1,7 @@
 /** Writes the files that every instance reads under its own uid, whatever the umask is. */
 import { chmodSync, constants, copyFileSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fixesPreloadName, preloadName } from '../../runtime/fixes/names.ts'
+import { fixesPreloadName, preloadName, runtimeName } from '../../runtime/fixes/names.ts'
 import { fixesPreloadSource, preloadSource } from '../../runtime/fixes/source.ts'
 import { runtimeSource } from '../../runtime/source.ts'
 import { runtimeScript } from './environment.ts'
@@ -21,7 +21,7 @@ export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {
   return {
     mountPoint: makeDir(join(runDir, 'root'), 0o755),
     fndPath: executableForAll(runDir),
-    runtimePath: writeFile(join(runDir, 'worker.js'), await runtimeSource(), 0o644),
+    runtimePath: writeFile(join(runDir, runtimeName), await runtimeSource(), 0o644),
     rubyPath: writeFile(join(runDir, 'sync.rb'), rubySource, 0o644),
     binDir,
   }

@@ -46,6 +46,8 @@ export interface Manifest extends WithDroppedRule {
   readonly nativeEnv?: true
   /** The code serves from `node:cluster` workers, so each instance must run as one. */
   readonly clustered?: true
+  /** No file names `node:worker_threads`, so the runtime need not load that module to adapt it. */
+  readonly noThreads?: true
   /** The default export routes by the path of its request. */
   readonly routes?: true
   /** The kind of argument that the default export takes, if it is not the parsed input. */
@@ -94,6 +96,7 @@ const flags = [
   'main',
   'nativeEnv',
   'clustered',
+  'noThreads',
   'routes',
   'writable',
   'connectingIp',

@@ -6,6 +6,9 @@ export const preloadName = 'fnd-preload.js'
 /** The name of `fixes-preload.ts`. */
 export const fixesPreloadName = 'fnd-fixes.js'
 
+/** The program that runs a function. The preloads are in the folder `bin` beside it. */
+export const runtimeName = 'worker.js'
+
 /** The copy at the root of a function's bundle. A manifest that lists it asks for the preload. */
 export const bundledPreload = 'fnd-preload.cjs'
 

@@ -4,7 +4,7 @@
  */
 import { preferInstalledPackages } from '../packages/hooks.ts'
 import { keepDispatchersOfRequests } from './dispatcher/install.ts'
-import { preloadInChildren, preloadInThreads } from './inheritance.ts'
+import { preloadInChildren, preloadInNodeThreads, preloadInWebWorkers } from './inheritance.ts'
 import { installFixes } from './install.ts'
 import { isFirst } from './once.ts'
 import { sortDirectoryListings } from './readdir.ts'
@@ -22,6 +22,7 @@ if (
   keepDispatchersOfRequests()
   sortDirectoryListings()
   preferInstalledPackages()
-  preloadInThreads(filename)
+  preloadInWebWorkers(filename)
+  preloadInNodeThreads(filename)
   preloadInChildren(filename)
 }

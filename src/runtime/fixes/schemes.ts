@@ -9,7 +9,13 @@ const fileAdvice = 'fetch does not read file: URLs; read files with node:fs'
 
 export function refuseOtherSchemes(): void {
   const native = globalThis.fetch
-  function fetch(input: string | URL | Request, init?: BunFetchRequestInit): Promise<Response> {
+  globalThis.fetch = Object.assign(withWebSchemes(native), native)
+}
+
+export function withWebSchemes<Input, Init, Result>(
+  native: (input: Input, init?: Init) => Promise<Result>,
+): (input: Input, init?: Init) => Promise<Result> {
+  return function fetch(input, init) {
     if (typeof input === 'string' && webSchemes.test(input)) return native(input, init)
     try {
       checkScheme(input)
@@ -18,12 +24,12 @@ export function refuseOtherSchemes(): void {
     }
     return native(input, init)
   }
-  globalThis.fetch = Object.assign(fetch, native)
 }
 
-/** Bun takes the text of any value, or else its field `url`, as in an object from a JSON body. */
+/** Bun takes the text of any value, or else one of its fields, as in an object from a JSON body. */
 function checkScheme(input: unknown): void {
-  for (const candidate of [input, (input as Partial<Request> | undefined)?.url]) {
+  const { url, href } = Object(input) as { url?: unknown; href?: unknown }
+  for (const candidate of [input, url, href]) {
     // The parser drops spaces and control characters, as Bun's own does.
     const protocol = URL.parse(String(candidate))?.protocol
     if (protocol === undefined || webSchemes.test(protocol)) continue

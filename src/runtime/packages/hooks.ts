@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import Module from 'node:module'
 import { dirname, extname, resolve } from 'node:path'
 import { type LoadKind, nodeConditions } from './exports.ts'
+import { defineGuardedSubstitutes, guardedNameOf } from './guarded-substitutes.ts'
 import { withInstalledImports } from './imports.ts'
 import { NodeResolver } from './resolver.ts'
 import { substitutes } from './substitutes.ts'
@@ -27,6 +28,7 @@ export function preferInstalledPackages(): void {
   Bun.plugin({
     name: 'fnd',
     setup(build) {
+      defineGuardedSubstitutes(build)
       build.onResolve({ filter: /^[^./]/ }, args => hooks.resolveImport(args))
       build.onLoad({ filter: /\.[cm]?[jt]sx?(?:\?.*)?$/ }, ({ path }) => hooks.load(path))
     },
@@ -51,6 +53,8 @@ class LoaderHooks {
       const file = this.#override(specifier, dir, 'require')
       if (file !== undefined) return file
     }
+    const guarded = guardedNameOf(specifier)
+    if (guarded !== undefined) return guarded
     try {
       this.#lastRequired = original(...args)
       return this.#lastRequired

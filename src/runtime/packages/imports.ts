@@ -4,6 +4,7 @@
  * not part of a string, comment or type. Line numbers are preserved. Pure.
  */
 import type { LoadKind } from './exports.ts'
+import { guardedNameOf } from './guarded-substitutes.ts'
 import { packageName } from './resolver.ts'
 import { substitutes } from './substitutes.ts'
 
@@ -47,7 +48,7 @@ function literalEdit(text: string, match: RegExpExecArray, find: FindInstalled):
   if (before === null) return undefined
   const isRequire = before[1] !== undefined
   if (isRequire && !isRenamed(name)) return undefined
-  const file = find(name, isRequire ? 'require' : 'import')
+  const file = find(name, isRequire ? 'require' : 'import') ?? guardedNameOf(name)
   if (file === undefined) return undefined
   return { start, end: start + quoted.length, text: JSON.stringify(file) }
 }

@@ -96,7 +96,8 @@ describe('files for Node', () => {
 test.each([
   ['an installed package that Bun replaces', `import 'ws'`, ['fnd-preload.cjs']],
   ['a compiled copy of undici', `Symbol.for('undici.globalDispatcher.1')`, ['fnd-preload.cjs']],
-  ['a substitute that is not installed', `import 'node-fetch'`, undefined],
+  ['a substitute that is not installed', `import 'abort-controller'`, undefined],
+  ['a substitute that would read files', `import 'node-fetch'`, ['fnd-preload.cjs']],
   ['other packages', `import 'other'`, undefined],
 ])('with %s, the preloads of a function are as needed', (_, code, preloads) => {
   const files = {

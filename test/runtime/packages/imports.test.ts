@@ -14,12 +14,13 @@ test.each([
   [`if (a) return; with (a) import('ws')`, `if (a) return; with (a) import("/import.js")`],
   [`require('next/dist/compiled/ws')`, 'require("/require.js")'],
   [`import 'ws'; log("import 'ws'")`, `import "/import.js"; log("import 'ws'")`],
+  [`import 'undici'`, 'import "fnd:undici"'],
 ])('%j is rewritten', (code, expected) => {
   expect(rewritten(code)).toBe(expected)
 })
 
 test.each([
-  `import 'undici'`,
+  `import 'abort-controller'`,
   `require('ws')`,
   `import type { A } from 'ws'; let a: import('ws').B`,
   `// import 'ws'\nlog(\`import(name)\`, /import(a)/, 'ws')`,
