@@ -5,7 +5,6 @@ import type { ProjectChange } from '../../wire/deploys.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { planRepeatably } from '../deploy/plan/replan.ts'
 import { warnOfCertificates } from '../deploy/report/certificates.ts'
-import { commonCommandVersion } from '../deploy/server.ts'
 import type { Target } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { printable } from '../output/terminal-text.ts'
@@ -13,17 +12,13 @@ import type { ProjectOptions } from '../project/code.ts'
 import { type Removals, targetOf, withRewording } from '../project/deploy.ts'
 import { renameWarnings, withRenameHint } from '../project/left-behind.ts'
 import type { Project } from '../project/load.ts'
-import { listServices } from '../service-states.ts'
 import type { Session } from '../session.ts'
-import { withDeployedContainers } from './deployed-containers.ts'
+import { withDeployedHostNames } from './deployed-host-names.ts'
 import { unreadOverridesOf } from './find.ts'
 import { confirmMissingFiles, warnOfMissingFiles } from './forgotten/check.ts'
 import { type Selection, selectionOf } from './forgotten/selection.ts'
-import { hasFormerPolicy, withFormerRestarts } from './former-restarts.ts'
-import { type Deployment, fetchDeployment, fetchFileTargets, refuseLostSecrets } from './history.ts'
-import { withDeployedKeys } from './mounts/deployed-keys.ts'
-import { mayHaveFormerModes, withDeployedModes } from './mounts/deployed-modes.ts'
-import { withoutNewerSettings } from './older-server.ts'
+import { type Deployment, fetchDeployment, refuseLostSecrets } from './history.ts'
+import { notePrivateFiles } from './mounts/private-files.ts'
 import { anyOf } from './patterns.ts'
 import { projectOf, refusalOf } from './project.ts'
 import {
@@ -57,10 +52,9 @@ export async function deployCompose(
     throw error
   }
   await options.deployAttempts?.begin(stack.name)
-  const version = await commonCommandVersion(client)
   const reword = (text: string): string => inComposeWords(text, host.argv)
   const removals: Removals = { queues: [], left_behind: [] }
-  const given = { stack, selection: selectionOf(stack, paths), version }
+  const given = { stack, selection: selectionOf(stack, paths) }
   const shown = new Set<string>()
   let plan!: ComposePlan
   const target = await planRepeatably(session, stack.name, async () => {
@@ -99,12 +93,12 @@ export async function deployCompose(
 /** Applies the guards that read the app's history. `shown` has the notes of an earlier call. */
 async function guardProject(
   session: Session,
-  { stack, selection, version }: { stack: Stack; selection: Selection; version: number },
+  { stack, selection }: { stack: Stack; selection: Selection },
   flags: ProjectOptions,
   shown: Set<string>,
 ): Promise<ComposeProject> {
-  const deployed = await fetchDeployment(session.client, stack.name, version)
-  const translated = await translate(session, stack, deployed)
+  const deployed = await fetchDeployment(session.client, stack.name)
+  const translated = translate(stack, deployed)
   const refusal = refusalOf(stack)
   for (const note of stack.reading.notes) {
     if (!shown.has(note) && (refusal === undefined || note.startsWith('warning:')))
@@ -122,38 +116,12 @@ async function guardProject(
 }
 
 /** Adds to the stack's notes and refusals. */
-async function translate(session: Session, stack: Stack, deployed: Deployment): Promise<Project> {
-  const supported = withoutNewerSettings(stack, projectOf(stack, deployed), deployed.commandVersion)
-  const withContainers = withDeployedContainers(stack, supported, deployed)
-  const targets = await fetchFileTargets(session.client, deployed.fns.filter(mayHaveFormerModes))
-  const withModes = withDeployedModes(stack, withContainers, deployed, targets)
-  const withKeys = withDeployedKeys(stack, withModes, deployed.fns)
-  const project = await keepFormerRestarts(session, stack, withKeys, deployed)
+function translate(stack: Stack, deployed: Deployment): Project {
+  const project = withDeployedHostNames(stack, projectOf(stack, deployed), deployed)
+  notePrivateFiles(stack, project, deployed)
   refuseLostSecrets(stack, project, deployed)
   noteShorterWaits(stack, project, deployed.fns)
   return project
-}
-
-const startWaitMs = 15_000
-const statePollMs = 250
-
-async function keepFormerRestarts(
-  { client }: Session,
-  stack: Stack,
-  project: Project,
-  { fns }: Deployment,
-): Promise<Project> {
-  // The project for an older server has no restart policies.
-  if (fns.length === 0 || !project.fns.some(fn => fn.fields.restart)) return project
-  const ids = fns.filter(hasFormerPolicy).map(({ id }) => id)
-  const untilMs = performance.now() + startWaitMs
-  // Waits for starting services. After an upgrade, only the outcome of a start distinguishes a
-  // worker from a database seed that keeps exiting.
-  for (; ; await Bun.sleep(statePollMs)) {
-    const states = ids.length === 0 ? [] : await listServices(client, ids)
-    if (states.every(({ state }) => state !== 'starting') || performance.now() > untilMs)
-      return withFormerRestarts(stack, project, fns, states)
-  }
 }
 
 /** The steps before the failure stay deployed, and may have published a service. */

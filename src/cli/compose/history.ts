@@ -1,7 +1,5 @@
 /** What earlier deploys have left on the server, so that no mount changes its meaning silently. */
 
-import { CliError } from '../../base/cli-error.ts'
-import { filesSetting } from '../../model/images/mounted-files.ts'
 import type { VolumeLayout } from '../../model/named-volumes/layout.ts'
 import { namedMounts } from '../../model/settings/container-setting-types.ts'
 import { functionSettings } from '../../model/settings/function-settings.ts'
@@ -18,8 +16,6 @@ import type { Stack } from './spec/stack.ts'
 
 export interface Deployment extends MountHistory {
   readonly fns: readonly WireFn[]
-  /** The newest command version that all nodes understand. */
-  readonly commandVersion: number
 }
 
 const fileModesKey = annotationKeyOf(functionSettings.service.fileModes)
@@ -28,11 +24,7 @@ const namedMountsKey = annotationKeyOf(functionSettings.volume.namedMounts)
 export const mountsOf = (fn: WireFn) =>
   namedMounts.read(String(fn.annotations?.[namedMountsKey] ?? '')) ?? []
 
-export async function fetchDeployment(
-  client: FndClient,
-  name: string,
-  commandVersion: number,
-): Promise<Deployment> {
+export async function fetchDeployment(client: FndClient, name: string): Promise<Deployment> {
   const app = name === '' ? undefined : await findApp(client, name)
   const fns = app === undefined ? [] : await listFns(client, app.id)
   const { items } = await client.request('GET /fnd/v1/volumes')
@@ -48,39 +40,12 @@ export async function fetchDeployment(
   }
   return {
     fns,
-    commandVersion,
     storedIn,
     layouts,
     fileModes: new Map(fns.map(fn => [fn.name, Object(fn.annotations?.[fileModesKey])])),
-    canSync: commandVersion >= functionSettings.volume.mountOptions.since,
     volumes: new Set([...fns.flatMap(mountsOf).map(one => one.name), ...storedIn.keys()]),
     uploads: new Set(fns.flatMap(fn => String(fn.annotations?.[uploadsKey] ?? '').split(','))),
   }
-}
-
-/** Where these services have mounted files. Omits those whose bundle the server cannot show. */
-export async function fetchFileTargets(
-  client: FndClient,
-  fns: readonly WireFn[],
-): Promise<Map<string, string[]>> {
-  const targets = new Map<string, string[]>()
-  for (const { name, annotations } of fns) {
-    const hash = annotations?.[filesSetting]
-    try {
-      const bundle =
-        typeof hash === 'string'
-          ? await client.request('GET /fnd/v1/bundles/:hash', { hash })
-          : undefined
-      const mounts = bundle?.manifest.kind === 'files' ? bundle.manifest.mounts : []
-      targets.set(
-        name,
-        mounts.map(({ target }) => target),
-      )
-    } catch (error) {
-      if (!(error instanceof CliError)) throw error
-    }
-  }
-  return targets
 }
 
 /** A checkout without `.env` would replace passwords with their defaults, and so lose them. */

@@ -89,7 +89,7 @@ const service = {
   ),
   'command entrypoint user working_dir stop_signal': applied('as in Compose'),
   stop_grace_period: applied('sets `stop_timeout`'),
-  init: applied('as in Compose, except for [a service of fnd 0.7.0](../../CHANGELOG.md)'),
+  init: applied('as in Compose'),
   'tty stdin_open': applied('they keep a shell running. For a shell of your own, use `fnd enter`'),
   'environment env_file env_file.path env_file.required env_file.format': applied(
     'they become [config and secrets](../topics/compose.md#variables-and-secrets)',

@@ -12,9 +12,3 @@ export async function platformsOf(client: FndClient): Promise<readonly Platform[
 export function withServerChecks<T extends CodeOptions>(client: FndClient, options: T): T {
   return { ...options, platforms: () => platformsOf(client) }
 }
-
-/** The newest command version that all nodes understand. */
-export async function commonCommandVersion(client: FndClient): Promise<number> {
-  const { items } = await client.request('GET /fnd/v1/nodes')
-  return Math.min(...items.map(node => node.command_version))
-}

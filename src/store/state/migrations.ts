@@ -41,4 +41,12 @@ export const migrations: readonly Migration[] = [
   },
   // Apps could reach the whole host, and nothing tells which of them have their database there.
   { version: 13, app: app => unlessSet(app, { 'fnd.io/allow-host': '"all"' }) },
+  {
+    version: 13,
+    fn: () => ({
+      'fnd-deploy/inherited-restart': 'null',
+      'fnd-deploy/open-keys': 'null',
+      'fnd-deploy/unapplied-modes': 'null',
+    }),
+  },
 ]

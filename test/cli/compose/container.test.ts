@@ -1,6 +1,6 @@
 /** The keys that shape a container, and what a service keeps from its last deploy. */
 import { expect, test } from 'bun:test'
-import { withDeployedContainers } from '../../../src/cli/compose/deployed-containers.ts'
+import { withDeployedHostNames } from '../../../src/cli/compose/deployed-host-names.ts'
 import { settingsOf } from '../../../src/cli/project/request.ts'
 import type { WireFn } from '../../../src/wire/objects.ts'
 import { withWeb } from './read.ts'
@@ -37,7 +37,7 @@ function redeploy(keys: string, stored: object, name = 'web') {
   const { stack, project } = withWeb(keys, {}, 'volumes: {queues: }')
   stack.reading.notes.clear()
   const history = { fns: [{ name, annotations: stored } as WireFn], volumes: new Set(['queues']) }
-  const { fields = {} } = withDeployedContainers(stack, project, history).fns[0] ?? {}
+  const { fields = {} } = withDeployedHostNames(stack, project, history).fns[0] ?? {}
   const notes = [...stack.reading.notes].join('\n')
   return { fields, notes, stored: { ...fields.annotations, ...settingsOf(fields) } }
 }
@@ -61,15 +61,8 @@ test('a new service is told which name the data of its volume may have', () => {
   expect(redeploy(broker, {}, 'other').notes).toContain('container_hostname: fnd-web')
 })
 
-test('a service without data takes the keys that were ignored, and the deploy says so once', () => {
-  const keys = 'hostname: rabbit, tty: true, environment: [GONE]'
-  const first = redeploy(keys, {})
-  expect(first.notes).toMatch(/apply tty\n.*GONE\n.*changes from fnd-web to rabbit$/)
-  expect(redeploy(keys, first.stored)).toEqual({ ...first, notes: '' })
-})
-
-test('a service keeps its init until the file states the key', () => {
-  expect(redeploy('', {}).fields).not.toHaveProperty('init')
-  expect(redeploy('init: false', {}).fields.init).toBe(false)
-  expect(redeploy('', { 'fnd.io/init': true }).fields.init).toBe(false)
+test('a service without data takes its host name, and the deploy says so once', () => {
+  const first = redeploy('hostname: rabbit', {})
+  expect(first.notes).toBe('web: its host name changes from fnd-web to rabbit')
+  expect(redeploy('hostname: rabbit', first.stored)).toEqual({ ...first, notes: '' })
 })

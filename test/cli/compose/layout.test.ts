@@ -1,7 +1,6 @@
 import { expect, test } from 'bun:test'
-import { withDeployedKeys } from '../../../src/cli/compose/mounts/deployed-keys.ts'
-import { withDeployedModes } from '../../../src/cli/compose/mounts/deployed-modes.ts'
-import type { WireFn } from '../../../src/wire/objects.ts'
+import { notePrivateFiles } from '../../../src/cli/compose/mounts/private-files.ts'
+import type { FileModes } from '../../../src/model/images/file-modes.ts'
 import { read, withWeb } from './read.ts'
 
 const filesOf = (paths: string) => Object.fromEntries(paths.split(' ').map(path => [path, '']))
@@ -46,30 +45,6 @@ test('a mode that is not octal is pointed out', () => {
   expect(withSecret('mode: rw').refusals.join()).toContain('must be an octal mode')
 })
 
-function storedWeb(annotations: Record<string, unknown>): WireFn {
-  const fn: Partial<WireFn> = {
-    name: 'web',
-    annotations: { 'fnd.io/volumes': '/data', ...annotations },
-  }
-  return fn as WireFn
-}
-
-test.each([
-  ['nothing new', 'word', 'conf', undefined],
-  ['a new secret', 'other', 'conf', '400'],
-  ['a new config', 'word', 'other', '400'],
-])('the stated modes of a service that 0.8.0 deployed, with %s', (_name, secret, config, mode) => {
-  const keys = 'secrets: [{source: word, mode: 0400}], configs: [{source: conf, mode: 0400}]'
-  const top = 'secrets: {word: {file: word}}\nconfigs: {conf: {file: word}}'
-  const { stack, project } = withWeb(keys, { word: 'a' }, top)
-  const secretFiles = { [`/run/secrets/${secret}`]: `file.secrets.${secret}` }
-  const deployed = { fns: [storedWeb({ 'fnd.io/secret-files': secretFiles })] }
-  const targets = new Map([['web', [`/${config}`]]])
-  const modes = withDeployedModes(stack, project, deployed, targets).fns[0]?.fields.file_modes
-  expect([modes?.['/run/secrets/word']?.mode, modes?.['/conf']?.mode]).toEqual([mode, mode])
-  expect([...stack.reading.notes].join().includes('keeps the modes')).toBe(mode === undefined)
-})
-
 test.each([
   ['mode: 0440', {}, true],
   ['mode: 0440', { mode: '444', exact: true }, true],
@@ -78,7 +53,22 @@ test.each([
   ['mode: 0444', {}, false],
 ])('whether a secret with %s, formerly %j, needs advice on uid', (keys, former, isAdvised) => {
   const { stack, project } = withSecret(keys)
-  const stored = storedWeb({ 'fnd.io/file-modes': { '/run/secrets/word': former } })
-  withDeployedKeys(stack, project, [stored])
+  notePrivateFiles(stack, project, {
+    fileModes: new Map([['web', { '/run/secrets/word': former }]]),
+  })
   expect([...stack.reading.notes].join().includes('set the uid of its entry')).toBe(isAdvised)
+})
+
+test('a key that was readable becomes private, and only that deploy names it', () => {
+  const compose = 'services: {web: {image: site, volumes: [./db.key:/db.key:ro]}}'
+  const deploy = (present: FileModes) => {
+    const files = { 'compose.yaml': compose, 'db.key': 'a' }
+    const { stack, project, fn } = read(files, { stats: { 'db.key': { mode: 0o600 } } })
+    notePrivateFiles(stack, project, { fileModes: new Map([['web', present]]) })
+    return { modes: fn().fields.file_modes ?? {}, notes: [...stack.reading.notes].join() }
+  }
+  const first = deploy({})
+  expect(first.modes['/db.key']?.mode).toBe('600')
+  expect(first.notes).toContain('only the owner can read /db.key')
+  expect(deploy(first.modes).notes).toBe('')
 })

@@ -107,12 +107,6 @@ test('no hint copies a local database over the files that the server has', () =>
   expect(refusals).toEqual([expect.not.stringContaining('fnd volumes cp')])
 })
 
-test('an older cluster gets an upload, with a warning', () => {
-  const { fields, notes } = mount('./x:/a', 'x/a', '', { canSync: false })
-  expect([fields.files?.length, fields.named_volumes]).toEqual([1, undefined])
-  expect(notes).toContain('warning: what is written to ./x is discarded')
-})
-
 test.each([
   ['x/db.key', ':ro', { mode: 0o640 }, { mode: '600', default_owner: '501:20' }],
   ['x/tls', ':ro', { mode: 0o640, uid: 0, gid: 70 }, { mode: '640', owner: '0:70' }],

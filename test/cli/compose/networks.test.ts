@@ -1,5 +1,4 @@
 import { expect, test } from 'bun:test'
-import { withoutNewerSettings } from '../../../src/cli/compose/older-server.ts'
 import { read } from './read.ts'
 
 function readStack(networks: string, services: Readonly<Record<string, string>>) {
@@ -57,10 +56,4 @@ test.each([
   ['x: ', 'x-fnd: {networks: [x]}', "use Compose's own key networks"],
 ])('the networks %p and the service %p are refused', (declared, a, reason) => {
   expect(readStack(declared, { a }).refusals).toEqual([expect.stringContaining(reason)])
-})
-
-test('an older server is sent the settings, so that it refuses them', () => {
-  const { stack, project } = readStack('x: {internal: true}', { a: 'networks: [x]', b: '' })
-  const [fn] = withoutNewerSettings(stack, project, 12).fns
-  expect(fn?.fields).toMatchObject({ networks: 'x', outbound: false })
 })

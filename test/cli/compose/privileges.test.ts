@@ -1,6 +1,5 @@
 /** A key that restricts a container is applied or refused. */
 import { expect, test } from 'bun:test'
-import { withoutNewerSettings } from '../../../src/cli/compose/older-server.ts'
 import { withWeb } from './read.ts'
 
 const allButBinding = 'CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,SETGID,SETPCAP,SETUID,SYS_CHROOT'
@@ -15,10 +14,10 @@ test.each([
     'volumes: [{type: tmpfs, target: /a, read_only: true, tmpfs: {size: 2m, mode: 0700}}]',
     { tmpfs_options: { '/a': 'ro,size=2m,mode=700' } },
   ],
-])('%s is applied, and is not left out for an older server', (keys, fields) => {
-  const { stack, project, refusals, notes } = withWeb(keys)
+])('%s is applied', (keys, fields) => {
+  const { fn, refusals, notes } = withWeb(keys)
   expect([refusals, notes]).toEqual([[], ''])
-  expect(withoutNewerSettings(stack, project, 12).fns[0]?.fields).toMatchObject(fields)
+  expect(fn().fields).toMatchObject(fields)
 })
 
 test.each([

@@ -57,7 +57,6 @@ export function read(
     uploads: new Set(),
     storedIn: new Map(),
     layouts: new Map(),
-    canSync: true,
     ...options,
   })
   const fn = (name = 'web') => project.fns.find(one => one.name === name) as ProjectFn

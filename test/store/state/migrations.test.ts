@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { instanceIdentityOf } from '../../../src/model/deploys/rollout.ts'
-import type { Fn } from '../../../src/model/objects.ts'
+import type { Annotations, Fn } from '../../../src/model/objects.ts'
 import { hasOpenInvoke } from '../../../src/model/routing/open-invoke.ts'
 import { settingError } from '../../../src/model/settings/settings.ts'
 import type { Change } from '../../../src/store/state/applied.ts'
@@ -149,3 +149,21 @@ test.each<[string, Partial<Fn>, boolean]>([
     expect(read()).toBe(isOpen)
   },
 )
+
+/** Returns the annotations that a function of the last release has after the upgrade. */
+function migrated(annotations: Annotations): Annotations | undefined {
+  using shop = openShop()
+  shop.run({ type: 'fn.create', fn: aFn('new', 'A', { image: 'bundle:a', annotations }) })
+  shop.run({ type: 'cluster.version', version: 13 })
+  return shop.state.fn('new')?.annotations
+}
+
+test('the markers of Compose go, and the settings that they explained stay', () => {
+  const kept = { 'fnd-deploy/unused-hostname': '"rabbit"', 'fnd.io/restart': '"always"' }
+  const markers = {
+    'fnd-deploy/inherited-restart': 'true',
+    'fnd-deploy/open-keys': 'true',
+    'fnd-deploy/unapplied-modes': '"none"',
+  }
+  expect(migrated({ ...kept, ...markers })).toEqual(kept)
+})

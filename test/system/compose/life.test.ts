@@ -5,7 +5,6 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
-import { binaryOf, releaseOf } from '../upgrade/releases.ts'
 
 setDefaultTimeout(600_000)
 const waitMs = 120_000
@@ -14,12 +13,12 @@ function service(script: string, keys: object = {}): object {
   return { image: 'box:1', command: ['sh', '-c', script], stop_grace_period: '5s', ...keys }
 }
 
-async function openShop(nodeCount: number, program?: string) {
+async function openShop(nodeCount: number) {
   await using stack = new AsyncDisposableStack()
   const daemon = stack.use(await Daemon.start({ bridge: true }))
   await makeServiceImage(daemon.docker, 'httpd', 'box:1', [], {})
   const env = { DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0', FND_ELECTION_TIMEOUT: '5s' }
-  const cluster = stack.use(await LocalCluster.start(nodeCount, () => env, program))
+  const cluster = stack.use(await LocalCluster.start(nodeCount, () => env))
   for (const node of cluster.nodes)
     stack.defer(async () => void (node.isRunning && (await node.stop())))
   const fnd = cluster.node(0)
@@ -217,22 +216,15 @@ test('a deploy shows a failed first start, and a presumed job that does not end'
   expect(await stuck.ended).toMatch(/waited 30 s.* set x-fnd\.run_once: false/)
 })
 
-test('after 0.7.0, a worker keeps its restarts, and a seed finishes', async () => {
-  await using shop = await openShop(1, await binaryOf(releaseOf('a25ffae')))
-  const { fnd, user, deploy, reaches } = shop
+test('a finished seed runs again when its file changes, but not in a restore', async () => {
+  await using shop = await openShop(1)
+  const { user, deploy, reaches } = shop
   const worker = service('exec sleep 999')
   const services = { worker, seed: service('. /seed.sh', { volumes: ['./seed.sh:/seed.sh'] }) }
   user.write({ 'seed.sh': 'true' })
-  await deploy(services, 1)
-  await fnd.stop()
-  await fnd.start()
-  const hasUpgraded = async () =>
-    (await fnd.api('GET', '/fnd/v1/nodes')).items[0].command_version > 10
-  await until(hasUpgraded)
-  expect(await deploy(services)).toMatch(/worker: as before.*shop\/seed is finished/s)
+  expect(await deploy(services)).toContain('shop/seed is finished')
   user.write({ 'seed.sh': 'echo @changed' })
-  expect(await deploy(services)).not.toMatch(/as before|from now on, (exit|the old)/)
-  expect(await user.ok('fns show shop/worker')).toMatch(/restart\W+always/)
+  await deploy(services)
   expect(await shop.wordsOf('seed')).toBe('changed')
 
   await user.ok('backup fnd.backup')

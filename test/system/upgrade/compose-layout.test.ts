@@ -7,7 +7,7 @@ import { MountingStack, makeShellImage, shellService } from '../compose/mounting
 import { Daemon } from '../docker/daemon.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
-test('a deploy after the upgrade adds subfolders, and restarts no database', async () => {
+test('the upgrade restarts nothing, and the next deploy applies the file', async () => {
   const released = await binaryOf(releaseOf('d661c39'))
   await using daemon = await Daemon.start({ bridge: true })
   await makeShellImage(daemon.docker)
@@ -20,12 +20,10 @@ test('a deploy after the upgrade adds subfolders, and restarts no database', asy
     word: 'a',
   })
   const top = { secrets: { word: { file: 'word' } }, configs: { word: { file: 'word' } } }
-  const dbWith = (mode: string) =>
-    shellService(['./dumps:/dumps', './conf:/conf:ro'], {
-      secrets: [{ source: 'word', mode }],
-      configs: [{ source: 'word', mode }],
-    })
-  const db = dbWith('0400')
+  const db = shellService(['./dumps:/dumps', './conf:/conf:ro'], {
+    secrets: [{ source: 'word', mode: '0400' }],
+    configs: [{ source: 'word', mode: '0400' }],
+  })
   await stack.deploy({ db }, { top, client: released })
   expect(await stack.sh('db', 'touch /tmp/run; ls /dumps')).toBe('')
 
@@ -35,12 +33,7 @@ test('a deploy after the upgrade adds subfolders, and restarts no database', asy
   await until(isAdopted, 'the container is adopted', 90_000)
   const read = 'echo $(ls /tmp) $(ls /dumps) $(stat -c %a /run/secrets/word)'
   expect(await stack.sh('db', read)).toBe('run 444')
-  expect(await stack.deploy({ db }, { top })).toContain('db keeps the modes')
-  expect(await stack.sh('db', read)).toBe('run daily 444')
   await stack.deploy({ db }, { top })
-  expect(await stack.sh('db', read)).toBe('run daily 444')
-
-  expect(await stack.deploy({ db: dbWith('0440') }, { top })).not.toContain('keeps the modes')
-  expect(await stack.sh('db', read)).toBe('daily 440')
+  expect(await stack.sh('db', read)).toBe('daily 400')
   await stack.ok('stop shop')
 }, 900_000)

@@ -33,12 +33,12 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
     worker: shellService([folder], { user: 'node' }),
     apart: shellService(['./site.conf:/site.conf', '/own']),
   }
-  const containers = async (label = 'fnd.io/fn-id') =>
-    (await daemon.docker.listContainers({ filters: { label: [label] } })).map(one => one.Id).sort()
+  const filters = { label: ['fnd.io/fn-id'] }
+  const containers = async () =>
+    (await daemon.docker.listContainers({ filters })).map(one => one.Id).sort()
   await stack.deploy(services, { client: released })
-  const ofDatabase = `fnd.io/fn-id=${(await stack.json('fns show shop/db')).id}`
-  const [all, database] = [await containers(), await containers(ofDatabase)]
-  expect([all.length, database.length]).toEqual([4, 1])
+  const all = await containers()
+  expect(all).toHaveLength(4)
   await stack.sh('web', 'printf B > /system/b; printf W > /site.conf')
   await stack.sh('worker', 'printf C > /system/c')
   await stack.sh('apart', 'printf P > /site.conf')
@@ -54,13 +54,12 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
 
   stack.write({ 'public/system/a': '2' })
   const next = await stack.deploy(services)
+  expect(next).toContain('only the owner can read /db.key;')
   expect(next).toContain('what shop/worker writes to /system is no longer discarded')
   expect(await stack.sh('worker', 'printf D > /system/d; cat /system/*')).toBe('2BCD')
   expect(await stack.sh('web', 'cat /system/* /site.conf')).toBe('2BCDW')
   expect(await stack.sh('apart', 'cat /site.conf')).toBe('P')
-  expect(await containers(ofDatabase)).toEqual(database)
   expect(await stack.deploy(services)).not.toMatch(/no longer discarded|db.key;/)
-  expect(next).toContain('can still read /db.key;')
 
   const [, ...commands] = /own copy .* run fnd (.*), fnd (.*) and fnd (.*), and/.exec(next) ?? []
   expect(commands).toHaveLength(3)

@@ -19,9 +19,7 @@ export function mountNotesOf(
 }
 
 function uploadNoteOf({ source }: MountPlan, { layouts }: MountHistory): string | undefined {
-  const { label, mounts, isWritable, choice } = source
-  if (isWritable && choice === undefined)
-    return `warning: what is written to ${label} is discarded, because keeping it needs a newer fnd on every node`
+  const { label, mounts } = source
   const [former] = mounts.flatMap(
     ({ service, target }) => layouts.get(service)?.mounts.find(one => one.target === target) ?? [],
   )
@@ -44,7 +42,7 @@ function unsentNoteOf(
   if (source.kind === 'other') return undefined
   if (hasFiles && exists)
     return `${label} stays a volume, so its files here are not uploaded; ${fixOf(source, 'sync')} changes that, or ${copy}`
-  if (hasFiles && wasUploaded && history.canSync)
+  if (hasFiles && wasUploaded)
     return `${label} is no longer uploaded, and its volume begins with the files of the running containers that can write there; if there are none, ${copy}`
   if (hasFiles)
     return `warning: the new volume ${place.volume} lacks the files of ${label}; ${copy}`

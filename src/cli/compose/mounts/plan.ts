@@ -60,7 +60,7 @@ class Planner {
       .filter(one => one.choice !== 'upload')
       .filter(one => one.kind !== 'other' || this.#needsVolume(one))
     const isWritten = (source: Source): boolean =>
-      history.canSync && free.some(one => one.isWritable && overlaps(one, source))
+      free.some(one => one.isWritable && overlaps(one, source))
     this.#candidates = free.filter(one => this.#needsVolume(one) || isWritten(one))
   }
 
@@ -135,9 +135,9 @@ class Planner {
   /** Data stays where it is, also after the mount of the folder around it has been removed. */
   #placeOf(source: Source): Place {
     const { path, kind, isOfHost } = source
-    const { volumes, canSync } = this.#history
+    const { volumes } = this.#history
     const ofFile = { volume: this.#nameOf('file', path), subpath: fileNameOf(path) }
-    if (isOfHost || !canSync)
+    if (isOfHost)
       return { volume: this.#plainNameOf(source), subpath: kind === 'file' ? ofFile.subpath : '' }
     if (kind !== 'folder' && volumes.has(ofFile.volume)) return ofFile
     const folders = this.#foldersAround(path).slice(kind === 'file' ? 1 : 0)
@@ -168,7 +168,7 @@ class Planner {
    * because files that appear in it are mostly the data of a local run.
    */
   #isSynced(source: Source, place: Place): boolean {
-    if (!source.hasFiles || source.choice === 'volume' || !this.#history.canSync) return false
+    if (!source.hasFiles || source.choice === 'volume') return false
     if (source.choice === 'sync' || source.kind === 'file' || this.#wasUploaded(source)) return true
     if (place.subpath === '') return place.volume !== this.#plainNameOf(source)
     return !this.#isMounted(place)
@@ -185,8 +185,6 @@ class Planner {
 
   #check({ source, place, sendsFiles, ignored }: MountPlan): void {
     const { kind, choice, path } = source
-    if (choice === 'sync' && !this.#history.canSync)
-      return refuse(source, 'but sync needs a newer fnd on every node')
     if (place !== undefined && !sendsFiles) return this.#checkWithoutFiles(source, place)
     if (kind !== 'file' && kind !== 'folder')
       return refuse(source, 'which is not a file or folder that can be read; remove the mount')

@@ -22,8 +22,6 @@ export interface MountHistory {
   readonly layouts: ReadonlyMap<string, VolumeLayout>
   /** By service. */
   readonly fileModes?: ReadonlyMap<string, FileModes>
-  /** False if a node is too old to apply a project's files to a volume. */
-  readonly canSync: boolean
 }
 
 const choices = ['sync', 'volume', 'upload', 'omit'] as const
@@ -90,7 +88,7 @@ function sourceOf(
 }
 
 /** `relative` is empty for the project's own directory. */
-export function labelOf(relative: string): string {
+function labelOf(relative: string): string {
   if (relative === '') return '.'
   return /^\.\.(?:\/|$)/.test(relative) ? relative : `./${relative}`
 }

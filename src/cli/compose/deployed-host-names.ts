@@ -1,12 +1,9 @@
-/**
- * Compares the containers that the files ask for with those of the last deploy. A service keeps
- * what its data or its stops may depend on, and the stack's notes name what changes. Pure.
- */
+/** Compares the host names that the files ask for with those of the last deploy. Pure. */
 
 import { hostNameOf } from '../../model/services/stateful.ts'
 import { namedMounts } from '../../model/settings/container-setting-types.ts'
 import { service as rows } from '../../model/settings/sections/service.ts'
-import { annotationKeyOf, fieldNameOf, type Setting } from '../../model/settings/setting.ts'
+import { annotationKeyOf, type Setting } from '../../model/settings/setting.ts'
 import { mountsVolume } from '../../model/volumes/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FuncFile } from '../project/format.ts'
@@ -20,15 +17,9 @@ const unusedHostNameKey = 'fnd-deploy/unused-hostname'
 
 type History = Pick<Deployment, 'fns' | 'volumes'>
 
-export function withDeployedContainers(stack: Stack, project: Project, history: History): Project {
+export function withDeployedHostNames(stack: Stack, project: Project, history: History): Project {
   const fns = project.fns.map(fn => {
-    const stored = history.fns.find(one => one.name === fn.name)
-    if (stored !== undefined) noteAppliedKeys(stack, fn, stored)
-    const fields: Fields = {
-      ...fn.fields,
-      ...keptHostNameFields(stack, fn, history),
-      ...(stored !== undefined && keepsInit(stack, stored) && { init: undefined }),
-    }
+    const fields: Fields = { ...fn.fields, ...keptHostNameFields(stack, fn, history) }
     const set = Object.entries(fields).filter(([, value]) => value !== undefined)
     return { ...fn, fields: Object.fromEntries(set) as FuncFile }
   })
@@ -37,34 +28,6 @@ export function withDeployedContainers(stack: Stack, project: Project, history: 
 
 function settingOf(fn: WireFn, setting: Setting): unknown {
   return fn.annotations?.[annotationKeyOf(setting)]
-}
-
-/** 0.7.0 gave every service an init process. Removing it would restart a working service. */
-function keepsInit({ services }: Stack, stored: WireFn): boolean {
-  const service = services.get(stored.name)
-  const stated = service?.get('init') ?? service?.get('x-fnd', 'init')
-  return stated === undefined && settingOf(stored, rows.hasInit) === undefined
-}
-
-/** Notes restarts for keys that a release ignored: an unchanged file changes its service. */
-function noteAppliedKeys({ reading }: Stack, { name, fields }: ProjectFn, stored: WireFn): void {
-  const keys = [
-    rows.pidsLimit,
-    rows.ulimits,
-    rows.hasTerminal,
-    rows.keepsStdinOpen,
-    rows.isReadOnly,
-    rows.droppedCapabilities,
-    rows.tmpfsOptions,
-  ]
-    .filter(row => fieldNameOf(row) in fields && settingOf(stored, row) === undefined)
-    .map(fieldNameOf)
-  if (keys.length > 0) reading.notes.add(`${name}: restarts to apply ${keys.join(', ')}`)
-  if (fields.unset_variables === undefined || settingOf(stored, rows.unsetVariables)) return
-  reading.notes.add(
-    `${name}: restarts, because a variable without a value is now unset even if the image has ` +
-      `it: ${fields.unset_variables.join(', ')}`,
-  )
 }
 
 function defaultHostNameOf(name: string, runsOnce: unknown): string {
@@ -120,7 +83,7 @@ function volumesOf({ fields }: ProjectFn): string[] {
   return (namedMounts.read(fields.named_volumes ?? '') ?? []).map(one => one.name)
 }
 
-export function hasVolume({ annotations = {} }: WireFn): boolean {
+function hasVolume({ annotations = {} }: WireFn): boolean {
   const texts = Object.entries(annotations).map(([key, value]) => [key, JSON.stringify(value)])
   return mountsVolume(Object.fromEntries(texts))
 }
