@@ -11,7 +11,6 @@ import { FndError } from '../base/errors.ts'
 import { contain } from '../base/faults.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { whyNetworksAreClosed } from '../exec/docker/network/enter-network.ts'
-import { isNameOnNetworks } from '../exec/docker/network/network-names.ts'
 import type { FnSpec, StartSpec } from '../exec/driver.ts'
 import type { ContainerNetwork, InstanceNetwork, NetworkedProcess, Note } from '../exec/network.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
@@ -37,7 +36,6 @@ import type { NamedPort, PortListener } from './named-ports.ts'
 import { refusalOf } from './open-table.ts'
 import { ServiceNames } from './service-names.ts'
 import { readSurroundings } from './surroundings.ts'
-import { hostResolver, TakenNames } from './taken-names.ts'
 
 export interface AppNetworksDeps extends FirewallDeps, HostAccessDeps {
   readonly cluster: ClusterParts
@@ -75,21 +73,11 @@ export class AppNetworks implements Disposable {
   #isClosed = false
 
   constructor(deps: AppNetworksDeps) {
-    const { config, cluster, exec, log } = deps
+    const { cluster, exec, log } = deps
     this.#deps = deps
     this.firewall = new Firewall(deps)
     this.hostAccess = new HostAccess(deps)
-    const taken = new TakenNames({
-      dataDir: config.dataDir,
-      clock: cluster.clock,
-      log,
-      sources: [
-        hostResolver,
-        name => isNameOnNetworks(exec.docker.engine, config.docker.networks, name),
-      ],
-      onChange: () => this.#updateSoon(this.#apps.keys()),
-    })
-    this.names = new ServiceNames(cluster, exec.specs, taken)
+    this.names = new ServiceNames(cluster, exec.specs)
     this.direct = new DirectPaths({
       cluster,
       exec,

@@ -1,11 +1,9 @@
 /** Decides which services have a name on this node, and gives each name its address. */
 import { ignoreOperational } from '../base/errors.ts'
-import { contain } from '../base/faults.ts'
 import { withTimeout } from '../base/time/wait.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { Specs } from '../exec/specs/specs.ts'
-import { appNetworkOf } from '../model/network/app-network.ts'
 import { aliasesOf, opensAnyPortOnRoute, tcpPortsOfRoute } from '../model/network/private-ports.ts'
 import { networksOfRoute } from '../model/network/separation.ts'
 import { type NamedGroup, namedGroupsOf } from '../model/services/group-names.ts'
@@ -15,12 +13,8 @@ import { hostAliases } from '../model/settings/container-setting-types.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { nameAddressOf } from './name-address.ts'
 import type { ServiceName } from './named-ports.ts'
-import type { TakenNames } from './taken-names.ts'
 
-/**
- * A start waits this long for the code of the app's functions, and then as long for DNS. A result
- * that arrives later still takes effect.
- */
+/** A start waits this long for the code of the app's functions. */
 const waitMsMax = 2000
 /** Announced names expire, in case their deploy fails. Each request of a deploy renews them. */
 const announcedMsMax = 3_600_000
@@ -51,7 +45,6 @@ function hostNamesOf(fn: FnRoute['fn']): readonly string[] {
 export class ServiceNames {
   readonly #cluster: ClusterParts
   readonly #specs: Specs
-  readonly #taken: TakenNames
   /** By app and name. An address is never reused, because clients may have cached it. */
   readonly #addresses = new Map<string, string>()
   readonly #usedAddresses = new Set<string>()
@@ -61,10 +54,9 @@ export class ServiceNames {
   /** Counts the changes after which a name may belong to another service. */
   #revision = 0
 
-  constructor(cluster: ClusterParts, specs: Specs, taken: TakenNames) {
+  constructor(cluster: ClusterParts, specs: Specs) {
     this.#cluster = cluster
     this.#specs = specs
-    this.#taken = taken
     const onChange = (): void => {
       this.#revision += 1
     }
@@ -146,33 +138,21 @@ export class ServiceNames {
   }
 
   namesOf(appId: string): ServiceName[] {
-    const yields = this.#yieldsToHost(appId)
-    return [...this.#portsByName(appId)].flatMap(([name, ports]) => {
-      if (yields) {
-        contain({ operation: 'looking up a service name' }, () => this.#taken.check(name, 'start'))
-        if (this.#taken.isTaken(name) !== false) return []
-      }
-      return { name, host: this.#addressOf(appId, name), ...ports }
-    })
+    return Array.from(this.#portsByName(appId), ([name, ports]) => ({
+      name,
+      host: this.#addressOf(appId, name),
+      ...ports,
+    }))
   }
 
   /** Waits for what the names depend on, because a server may resolve them only at its start. */
   async settle({ appId, isService }: FnSpec): Promise<void> {
-    const waitFor = (all: readonly Promise<unknown>[]) =>
-      all.length > 0 && withTimeout(this.#cluster.clock, Promise.all(all), waitMsMax)
     // Whether a function is a web service is known only once its bundle is on this node.
     const siblings = isService ? this.#cluster.store.routes.fnsOfApp(appId) : []
     const missing = siblings.filter(route => !this.#specs.isLocal(route))
-    await waitFor(missing.map(route => this.#specs.fetch(route).catch(ignoreOperational)))
-    const names = this.#yieldsToHost(appId) ? [...this.#portsByName(appId).keys()] : []
-    const unknown = names.filter(name => this.#taken.isTaken(name) === undefined)
-    await waitFor(unknown.map(name => this.#taken.check(name, 'start')))
-  }
-
-  /** For a deploy: whether the name means something else on this node. */
-  async isTaken(name: string, waitMs: number): Promise<boolean> {
-    await withTimeout(this.#cluster.clock, this.#taken.check(name, 'deploy'), waitMs)
-    return this.#taken.isTaken(name) === true
+    if (missing.length === 0) return
+    const fetches = missing.map(route => this.#specs.fetch(route).catch(ignoreOperational))
+    await withTimeout(this.#cluster.clock, Promise.all(fetches), waitMsMax)
   }
 
   #portsByName(appId: string): Map<string, Ports> {
@@ -186,11 +166,6 @@ export class ServiceNames {
     const announced = this.#announced.get(appId)?.names ?? []
     for (const name of announced) if (!ports.has(name)) ports.set(name, { ports: [] })
     return ports
-  }
-
-  #yieldsToHost(appId: string): boolean {
-    const app = this.#cluster.store.routes.appById(appId)
-    return app !== undefined && !appNetworkOf(app).prefersServiceNames
   }
 
   #addressOf(appId: string, name: string): string {

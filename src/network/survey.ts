@@ -1,7 +1,7 @@
 /** Tells a deploy what each node leaves open, and which names mean something else there. */
 import * as is from '../base/shape.ts'
 import { inBody } from '../cluster/link/formats.ts'
-import { gatherTimeoutMs, PeerMethod } from '../cluster/link/peer-method.ts'
+import { PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import { readOrEmpty } from '../linux/own-cgroups.ts'
 import { type AppNetworks, hostsOfHost } from './app-networks.ts'
@@ -9,8 +9,8 @@ import { hasName } from './hosts-file.ts'
 
 const isQuery = is.object({
   names: is.array(is.text),
-  /** Whether to ask DNS and Docker too, which takes time. Otherwise only /etc/hosts counts. */
-  isThorough: is.boolean,
+  /** Always false. Nodes of 0.9.0 require it. */
+  isThorough: is.optional(is.boolean),
   usesAnyPort: is.optional(is.boolean),
 })
 const isNodeNetwork = is.object({
@@ -21,7 +21,7 @@ const isNodeNetwork = is.object({
     names: is.optional(is.text),
   }),
   whyNoAnyPort: is.optional(is.text),
-  /** The queried names that already mean something else on the node. */
+  /** The queried names that the node's /etc/hosts has. */
   taken: is.array(is.text),
 })
 
@@ -35,16 +35,15 @@ const method = new PeerMethod('node.network', {
 })
 
 export function openNetworkSurvey(cluster: ClusterParts, networks: AppNetworks): NetworkSurvey {
-  const gather = method.share(cluster, async ({ names, isThorough, usesAnyPort }) => {
+  const gather = method.share(cluster, async ({ names, usesAnyPort }) => {
     const gaps = networks.firewall.gaps()
     const hosts = readOrEmpty(hostsOfHost)
-    const isTaken = (name: string) =>
-      isThorough ? networks.names.isTaken(name, gatherTimeoutMs * 0.8) : hasName(hosts, name)
     // A node without a firewall gives no names, so none can clash.
-    const results = gaps.node === undefined ? await Promise.all(names.map(isTaken)) : []
+    const taken = gaps.node === undefined ? names.filter(name => hasName(hosts, name)) : []
     const nodeName = cluster.store.state.node(cluster.nodeId)?.name || String(cluster.nodeId)
     const whyNoAnyPort = usesAnyPort ? networks.firewall.whyNoGate() : undefined
-    return { nodeName, gaps, whyNoAnyPort, taken: names.filter((_, at) => results[at]) }
+    return { nodeName, gaps, whyNoAnyPort, taken }
   })
-  return async query => (await gather(query)).responses.map(({ value }) => value)
+  return async query =>
+    (await gather({ ...query, isThorough: false })).responses.map(({ value }) => value)
 }

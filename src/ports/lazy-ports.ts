@@ -13,7 +13,7 @@ import {
 import { publishedPortsOf } from '../model/network/published-ports.ts'
 import { canBePrimary } from '../model/services/group-names.ts'
 import { maySetUp } from '../model/services/order.ts'
-import { sharedPortMarker } from '../model/services/visitors.ts'
+import { isClosedToVisitors } from '../model/services/visitors.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Destination } from './clients.ts'
 import type { Target } from './peer-streams.ts'
@@ -58,12 +58,14 @@ export class LazyPorts implements AsyncDisposable {
     const { state, routes } = (await this.#deps.promise).cluster.store
     const hasTrigger = (): boolean => routes.hasTrigger(spec.fnId)
     const { port = 0, tcpPorts, opensAnyPort } = spec.service ?? {}
-    const isMarked = state.fn(spec.fnId)?.annotations[sharedPortMarker] !== undefined
-    const isShared = opensAnyPort || (isMarked && tcpPorts?.includes(port))
+    const isShared = opensAnyPort || tcpPorts?.includes(port)
+    const sharesPort = (): boolean =>
+      hasTrigger() &&
+      (opensAnyPort || !isClosedToVisitors(routes.fnById(spec.fnId), routes.clusterVersion))
     const isPortPublished = publishedPortsOf(state.fn(spec.fnId)).some(
       ({ protocol, target }) => protocol === 'tcp' && target === port,
     )
-    const sharing = isShared && { sharesPort: hasTrigger, isPortPublished }
+    const sharing = isShared && { sharesPort, isPortPublished }
     await this.#load()
     return { ...spec, env, hasTrigger: hasTrigger(), ...sharing }
   }

@@ -182,7 +182,8 @@ export class StartResults {
     const oldKey = specs.of(route).key
     const old = runner.pool.holdingOf(oldKey)
     const mayStayPrivate =
-      runner.pool.tcpPortsOf(oldKey)?.speaksHttp === false && !refusesVisitors(route.fn)
+      runner.pool.tcpPortsOf(oldKey)?.speaksHttp === false &&
+      !refusesVisitors(route.fn, store.routes.clusterVersion)
     const isOldFailing = old.ready === 0 && old.hasFailed
     const base: Report = route.rollout
       ? { previous: isOldFailing ? 'failing' : 'other', mayStayPrivate }

@@ -1,7 +1,6 @@
 /** How an app's network settings are written, shown and kept. */
 import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { Fnd } from '../e2e/fnd.ts'
-import { namePreferences } from './stored-network.ts'
 import { Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
@@ -20,7 +19,7 @@ async function settingsOf(app: string): Promise<unknown[]> {
   return [isolated, ...allow_from]
 }
 
-test('an app from any route prefers its services by name, which no response shows', async () => {
+test('the settings of a new app do not count towards the limit of annotations', async () => {
   const annotations = Object.fromEntries(Array.from({ length: 100 }, (_, at) => [`k${at}`, 1]))
   const full = await fnd.api('POST', '/v2/apps', { name: 'full', annotations })
   expect(full.annotations).toEqual({
@@ -29,19 +28,13 @@ test('an app from any route prefers its services by name, which no response show
     'fnd.io/allow-host': 'all',
   })
   await fnd.api('PUT', `/v2/apps/${full.id}`, { annotations: { k0: '', other: 1 } })
-  await fnd.api('POST', '/v1/apps', { app: { name: 'v1' } })
-  await user.ok('deploy id.ts --app deployed')
+})
+
+test('a new project is isolated, also after --prune', async () => {
   await user.ok('init function started')
   await user.ok('deploy started')
   await user.ok('deploy started --prune')
   expect(await settingsOf('started')).toEqual([true])
-  expect(await namePreferences(user, 'full', 'v1', 'deployed', 'started')).not.toContain(false)
-  const shown = [
-    await fnd.api('GET', '/v1/apps'),
-    await fnd.api('GET', '/v2/apps'),
-    await user.json('audit'),
-  ]
-  expect(JSON.stringify(shown)).not.toContain('service-names')
 })
 
 test('flags change the settings without a restart or a version', async () => {
@@ -83,7 +76,6 @@ test('a project, its export and a restore have them, and --prune opens nothing',
   await user.ok('restore shop.backup --app shop --as restored')
   for (const app of ['shop', 'exported', 'restored'])
     expect(await settingsOf(app)).toEqual([true, 'blog'])
-  expect(await namePreferences(user, 'restored')).toEqual([true])
   write('')
   await user.ok('deploy shop --prune')
   expect(await settingsOf('shop')).toEqual([true])

@@ -2,13 +2,11 @@ import { expect, test } from 'bun:test'
 import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { systemClock } from '../../src/base/time/clock.ts'
 import { UidRange } from '../../src/exec/process/uids.ts'
 import { namesHost, serviceNameOf } from '../../src/model/services/names.ts'
 import { stopGroupsOf } from '../../src/model/services/order.ts'
 import { hasName, updateContainerHosts, withNames } from '../../src/network/hosts-file.ts'
 import { hasLoopbackSiblings, nameAddressOf } from '../../src/network/name-address.ts'
-import { TakenNames } from '../../src/network/taken-names.ts'
 
 function scratch() {
   const dir = mkdtempSync(join(tmpdir(), 'fnd-names-'))
@@ -71,28 +69,6 @@ test("a container's hosts file is changed in place, unless it is huge", () => {
   expect(statSync(path).ino).toBe(ino)
   truncateSync(path, 2 ** 30)
   expect(() => updateContainerHosts(path, new Map())).toThrow('A private port cannot be opened')
-})
-
-test('a name keeps its meaning through restarts, and only a deploy frees it', async () => {
-  using own = scratch()
-  const afterRestart = async (occasion: 'start' | 'deploy', response: boolean | undefined) => {
-    const sources = [async () => response, async () => false]
-    const names = new TakenNames({
-      dataDir: own.dir,
-      clock: systemClock,
-      log: console,
-      sources,
-      onChange: () => undefined,
-    })
-    await names.check('db', occasion)
-    return names.isTaken('db')
-  }
-  expect(await afterRestart('start', undefined)).toBe(false)
-  expect(await afterRestart('start', true)).toBe(true)
-  expect(await afterRestart('start', false)).toBe(true)
-  expect(await afterRestart('deploy', undefined)).toBe(true)
-  expect(await afterRestart('deploy', false)).toBe(false)
-  expect(await afterRestart('deploy', true)).toBe(false)
 })
 
 test('no two volumes have the same uid, by which the firewall knows their apps', () => {

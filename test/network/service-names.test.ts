@@ -2,7 +2,6 @@ import { expect, test } from 'bun:test'
 import type { ClusterParts } from '../../src/cluster/parts.ts'
 import { Specs } from '../../src/exec/specs/specs.ts'
 import { ServiceNames } from '../../src/network/service-names.ts'
-import type { TakenNames } from '../../src/network/taken-names.ts'
 import { RouteTable } from '../../src/store/state/routing/routes.ts'
 import { aFn, anApp } from '../store/sample.ts'
 
@@ -13,7 +12,7 @@ test.each([
   const routes = new RouteTable()
   const cluster = { store: { routes, bundles: { onStored: () => undefined } } }
   const parts = cluster as unknown as ClusterParts & ConstructorParameters<typeof Specs>[0]
-  const names = new ServiceNames(parts, new Specs(parts, Infinity), {} as TakenNames)
+  const names = new ServiceNames(parts, new Specs(parts, Infinity))
   const add = (id: string, name: string, createdMs: number, more: object): void => {
     const annotations = { 'fnd.io/commands': '{"web":""}', 'fnd.io/any-port': 'true', ...more }
     routes.update([{ kind: 'fn', id, row: aFn(id, 'A', { name, createdMs, annotations }) }])

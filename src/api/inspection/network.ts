@@ -9,7 +9,7 @@ export function networkApi({ state }: AdminDeps, survey: NetworkSurvey): RouteHa
   return {
     'GET /fnd/v1/apps/:app_id/network': async ({ params }) => {
       requireApp(state, params.app_id)
-      const nodes = await survey({ names: [], isThorough: false })
+      const nodes = await survey({ names: [] })
       const gaps = [...Map.groupBy(nodes, node => describeAllGaps(node.gaps))]
         .filter(([message]) => message !== '')
         .map(([message, alike]) => ({ nodes: alike.map(node => node.nodeName), message }))

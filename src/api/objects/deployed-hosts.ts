@@ -2,7 +2,7 @@
 
 import { imageServiceOf } from '../../model/images/service.ts'
 import { type BundleManifest, isWholeApp } from '../../model/manifests/manifest.ts'
-import { hasPrivatePorts, opensAnyPort } from '../../model/network/private-ports.ts'
+import { hasPrivatePorts } from '../../model/network/private-ports.ts'
 import type { Annotations, App, Fn } from '../../model/objects.ts'
 import {
   appDomainsOf,
@@ -13,7 +13,7 @@ import {
   hostSetting,
   wildcardOf,
 } from '../../model/routing/hosts.ts'
-import { refusesVisitors } from '../../model/services/visitors.ts'
+import { lacksHttpPort } from '../../model/services/visitors.ts'
 import { ownDomainsOf } from '../access/host-reach.ts'
 import type { AdminDeps } from '../admin.ts'
 import { ownHosts } from '../own-hosts.ts'
@@ -66,7 +66,7 @@ export function needsTrigger(
   fn: Fn,
   input: DeployedTrigger['input'] & { readonly is_app?: boolean | undefined },
 ): boolean {
-  if (!takesRequests(deps, fn) || (opensAnyPort(fn) && refusesVisitors(fn))) return false
+  if (!takesRequests(deps, fn) || lacksHttpPort(fn)) return false
   if (!hasPrivatePorts(fn) || input.is_app || input.source || input.host?.length) return true
   return deps.state.triggers({ appId: fn.appId, fnId: fn.id }, { after: '', limit: 1 }).length > 0
 }

@@ -9,17 +9,12 @@ import { commandsSetting } from '../../model/images/service.ts'
 import { layersSetting, sourceHashKey } from '../../model/images/stored-image.ts'
 import type { AppInput, CommonInput, FnInput, TriggerInput } from '../../model/inputs.ts'
 import { parseSyslogUrl } from '../../model/logs/syslog-url.ts'
-import {
-  appNetworkSince,
-  isolatedSetting,
-  serviceNamesMarker,
-} from '../../model/network/app-network.ts'
+import { isolatedSetting, serviceNamesMarker } from '../../model/network/app-network.ts'
 import { allowHostSetting, allowHostSince } from '../../model/network/host-access.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { hostSetting, shareHostSetting } from '../../model/routing/hosts.ts'
 import { patternError } from '../../model/routing/patterns.ts'
 import { isScheduleKey, replacingSchedule } from '../../model/schedules/schedule.ts'
-import { withSharedPortMarker } from '../../model/services/visitors.ts'
 import { functionSettings } from '../../model/settings/function-settings.ts'
 import {
   annotationOf,
@@ -257,21 +252,14 @@ function newAppAnnotations(input: AppInput, stamp: Stamp): Annotations {
   const { allowHost = '', clusterVersion = 0 } = stamp
   // Before that version, every app reaches the host, and the migration then writes so.
   const hasAllowHost = allowHost !== '' && clusterVersion >= allowHostSince
-  return withMarker(
-    {
-      ...(!(isolatedSetting in asked) && { [isolatedSetting]: 'true' }),
-      ...(hasAllowHost &&
-        !(allowHostSetting in asked) && { [allowHostSetting]: JSON.stringify(allowHost) }),
-      ...own,
-    },
-    stamp,
-  )
-}
-
-/** An app that is being restored is not new: it gets the marker only if its backup has that. */
-function withMarker(annotations: Annotations, { clusterVersion = 0 }: Stamp): Annotations {
-  if (clusterVersion < appNetworkSince || restoringSetting in annotations) return annotations
-  return { ...annotations, [serviceNamesMarker]: 'true' }
+  return {
+    ...(!(isolatedSetting in asked) && { [isolatedSetting]: 'true' }),
+    ...(hasAllowHost &&
+      !(allowHostSetting in asked) && { [allowHostSetting]: JSON.stringify(allowHost) }),
+    ...own,
+    // The cluster may have nodes of 0.9.0.
+    ...(clusterVersion === 12 && { [serviceNamesMarker]: 'true' }),
+  }
 }
 
 /** An id in the body must equal the id in the path. Fn checks this before the lookup. */
@@ -344,9 +332,7 @@ export function newFn(input: FnInput, stamp: Stamp, defaults = fnDefaults): Fn {
     timeoutS: timeout,
     idleTimeoutS: idleTimeout,
     config: { ...configFrom(input.config), ...emptyFrom(input) },
-    annotations: withSharedPortMarker(
-      validateAnnotations('fn', withDefaults(input, defaults), {}, true),
-    ),
+    annotations: validateAnnotations('fn', withDefaults(input, defaults), {}, true),
     shape: '',
     createdMs: stamp.nowMs,
     updatedMs: stamp.nowMs,
@@ -368,7 +354,7 @@ export function fnPatch(input: FnInput, old: Fn): FnPatch {
     ...(input.timeout ? { timeoutS: input.timeout } : {}),
     ...(input.idle_timeout ? { idleTimeoutS: input.idle_timeout } : {}),
     ...configPatch(input),
-    ...(annotations && { annotations: withSharedPortMarker(annotations, old.annotations) }),
+    ...(annotations && { annotations }),
   }
 }
 

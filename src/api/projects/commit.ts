@@ -97,6 +97,7 @@ export async function commitProject(
     const staysPrivate = visitorNotice(fn, {
       isAddressed,
       servesHttp: results.get(name)?.servesHttp,
+      clusterVersion: deps.state.clusterVersion(),
     })
     if (staysPrivate) deps.adminRequest.addNotice(staysPrivate)
     const portChoice = trial?.portChoice ?? results.get(name)?.portChoice

@@ -14,7 +14,7 @@ import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
 import { needsNodeMarker, runtimeSetting } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
-import { sharedPortMarker } from '../../model/services/visitors.ts'
+import { sharedPortMarker, tcpOnlySetting } from '../../model/services/visitors.ts'
 import {
   deployedSecretsKey,
   digestSetting,
@@ -132,6 +132,7 @@ const unprunable = [
   layersSetting,
   invokeKeySetting,
   privateSetting,
+  tcpOnlySetting,
   pausedSetting,
   stoppedSetting,
   memoryQuotaSetting,

@@ -37,6 +37,7 @@ import {
   withServiceDefaults,
 } from '../objects/environment.ts'
 import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
+import { withVisitorMark } from '../objects/last-release.ts'
 import {
   appPatch,
   checkAddress,
@@ -246,7 +247,8 @@ export class Plan {
   #createFn(wanted: ProjectFn): Fn {
     const input = { ...wanted, app_id: this.app.id, annotations: withoutEmpty(wanted.annotations) }
     const stamp = fnStampFrom(this.#deps, input, this.#known.ids?.fnIds.get(wanted.name))
-    const fn = { ...newFn(input, stamp, defaultsFor(this.#deps, wanted)), shape: this.app.shape }
+    const given = newFn(input, stamp, defaultsFor(this.#deps, wanted))
+    const fn = { ...withVisitorMark(this.#deps.state, this.app.id, given), shape: this.app.shape }
     this.#writes.push({ type: 'fn.create', fn })
     this.#recordChange('create', [fn.name])
     return fn
@@ -260,7 +262,8 @@ export class Plan {
     const input = withServiceDefaults(this.#deps, old, prune ? pruned() : wanted)
     // `fnPatch` drops an unchanged digest when the image's name changes; a deploy means to keep it.
     const isPinned = Boolean(input.annotations?.[digestSetting])
-    const patch = fnPatch(input, isPinned ? { ...old, image: input.image || old.image } : old)
+    const given = fnPatch(input, isPinned ? { ...old, image: input.image || old.image } : old)
+    const patch = withVisitorMark(this.#deps.state, old.appId, given, old)
     const fn = patchedFn(old, patch)
     const details = differences(old, fn)
     if (this.#deps.state.rollout(old.id)?.failure) details.push('its failed rollout is tried again')

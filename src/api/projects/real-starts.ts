@@ -13,7 +13,7 @@ import { dependenciesOf, serverGraphOf } from '../../model/services/order.ts'
 import { replicaGroupOf } from '../../model/services/replica-groups.ts'
 import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
 import { isStopped } from '../../model/services/stopped.ts'
-import { refusesVisitors } from '../../model/services/visitors.ts'
+import { lacksHttpPort } from '../../model/services/visitors.ts'
 import {
   mountsVolume,
   usesNamedVolumes,
@@ -163,7 +163,7 @@ function scopeOf(plan: Plan, fn: Fn, trial: ImageMode | undefined): StartQuery['
   if (!opensAnyPort(fn)) return trial?.isPostponed ? 'start' : 'repair'
   // An earlier step may have stored the service unchecked, and only a start shows whether it needs
   // a trigger.
-  return refusesVisitors(fn) || plan.mainTriggerIds.has(fn.id) ? 'start' : 'rollout'
+  return lacksHttpPort(fn) || plan.mainTriggerIds.has(fn.id) ? 'start' : 'rollout'
 }
 
 /** Each change of the runtime is stored, and starts the service again on the same files. */

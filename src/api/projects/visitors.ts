@@ -7,6 +7,7 @@ import {
   httpPortOf,
   isHttpPortAlsoPrivate,
   refusesVisitors,
+  tcpOnlySetting,
 } from '../../model/services/visitors.ts'
 import { type Notice, notice } from '../../model/warnings/notices.ts'
 
@@ -15,6 +16,7 @@ export interface Exposure {
   readonly isAddressed: boolean
   /** Whether the service responded in HTTP when it started; undefined if that is unknown. */
   readonly servesHttp: boolean | undefined
+  readonly clusterVersion: number
 }
 
 export function visitorNotice(fn: Fn, exposure: Exposure): Notice | undefined {
@@ -30,14 +32,14 @@ export function portNotice({ name }: Fn, { port, others }: PortChoice): Notice {
   return notice('port-chosen', `${text}; choose another with --port`)
 }
 
-function whyPrivate(fn: Fn, { isAddressed, servesHttp }: Exposure): string | false {
+function whyPrivate(fn: Fn, { isAddressed, servesHttp, clusterVersion }: Exposure): string | false {
   const port = httpPortOf(fn)
-  if (refusesVisitors(fn)) {
+  if (refusesVisitors(fn, clusterVersion)) {
     const reason =
       port === undefined
         ? 'because it has any_port and no port; to serve visitors, name its HTTP port'
-        : `because an earlier release closed port ${port} to visitors, as it is in tcp too; ` +
-          'to serve both, add any_port'
+        : `because port ${port} is in tcp too, and it has the annotation ${tcpOnlySetting}; ` +
+          'to serve visitors as well, remove that'
     return isAddressed && reason
   }
   if (isHttpPortAlsoPrivate(fn) && !isAddressed)

@@ -42,7 +42,7 @@ export async function networkNotices(
   survey: NetworkSurvey,
   isAsked = false,
 ): Promise<Notice[]> {
-  const { isIsolated, prefersServiceNames } = appNetworkOf(app)
+  const { isIsolated } = appNetworkOf(app)
   const needsIsolation =
     isIsolated && (isAsked || fns.values().some(({ wanted }) => hasPrivatePorts(wanted)))
   const named = (fn: Fn) => {
@@ -50,20 +50,16 @@ export async function networkNotices(
       serviceOf(facts, fn)?.processes.web === undefined ? undefined : serviceNameOf(fn.name)
     return name === undefined ? [] : { name, fn }
   }
-  const checked = prefersServiceNames ? written : Array.from(fns.values(), ({ wanted }) => wanted)
-  const names = checked.flatMap(named).map(({ name }) => name)
+  const services = written.flatMap(named)
+  const names = services.map(({ name }) => name)
   if (!needsIsolation && names.length === 0) return []
   const usesAnyPort = fns.values().some(({ wanted }) => opensAnyPort(wanted))
-  const nodes = await survey({ names, isThorough: !prefersServiceNames, usesAnyPort })
-  const isKeptByHost = (name: string) =>
-    !prefersServiceNames && nodes.some(({ taken }) => taken.includes(name))
+  const nodes = await survey({ names, usesAnyPort })
   return [
     ...(needsIsolation ? isolationWarnings(app, nodes) : []),
     ...(usesAnyPort ? anyPortWarnings(app, nodes) : []),
     ...names.flatMap(name => clashNotices(app, name, nodes)),
-    ...written
-      .flatMap(named)
-      .flatMap(one => (isKeptByHost(one.name) ? [] : portNotices(app, one, nodes))),
+    ...services.flatMap(one => portNotices(app, one, nodes)),
   ]
 }
 
@@ -91,11 +87,7 @@ function clashNotices(app: App, name: string, nodes: readonly NodeNetwork[]): No
   const clashing = nodes.filter(({ taken }) => taken.includes(name))
   if (clashing.length === 0) return []
   const clash = `the name ${name} already resolves to another host on ${listOf(clashing)}`
-  const message = appNetworkOf(app).prefersServiceNames
-    ? `${clash}; within ${app.name}, it means the service`
-    : `warning: ${clash}, which clashes with the service of that name. It keeps its meaning for ` +
-      `${app.name}, because an earlier release created that app; rename the service or the host`
-  return [notice('service-name-clash', message)]
+  return [notice('service-name-clash', `${clash}; within ${app.name}, it means the service`)]
 }
 
 function portNotices(

@@ -31,7 +31,7 @@ export async function checkSeparation(
     .flatMap(({ fns }) => fns.filter(isWritten))
     .find(({ before, after }) => needsFirewall(after.wanted) && !needsFirewall(before?.wanted))
   if (change === undefined) return
-  for (const { nodeName, gaps } of await survey({ names: [], isThorough: false })) {
+  for (const { nodeName, gaps } of await survey({ names: [] })) {
     const reason = gaps.node ?? gaps.containers
     if (reason === undefined) continue
     const message = describeUnenforced(change.after.wanted.name, `node ${nodeName}`, reason)

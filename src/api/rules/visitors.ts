@@ -21,8 +21,9 @@ const portNotices: Rule = forWrittenFns((change, { state }) => {
   const needsTrigger = opensAnyPort(fn) || isHttpPortAlsoPrivate(fn)
   const isOpen = hasOpenInvoke(fn, state.clusterVersion())
   const opensInvoke = trigger === undefined && !needsTrigger && isOpen
-  if (refusesVisitors(old) === refusesVisitors(fn) && !opensInvoke) return []
-  if (refusesVisitors(fn)) {
+  const refuses = refusesVisitors(fn, state.clusterVersion())
+  if (refusesVisitors(old, state.clusterVersion()) === refuses && !opensInvoke) return []
+  if (refuses) {
     const message = `warning: ${fn.name} becomes private, because this version has no port for visitors`
     return trigger ? [notice('service-stays-private', message)] : []
   }

@@ -16,6 +16,7 @@ import {
 import type { RouteHandlers } from '../handlers.ts'
 import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { fnToWire, jsonResponse } from '../objects/json.ts'
+import { withVisitorMark } from '../objects/last-release.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import { checkSameId, fnPatch, newFn } from '../objects/validate.ts'
 
@@ -39,9 +40,10 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
         throw adminRequest.refuseOutside('the id of a function cannot be chosen')
       await fetchBundles(deps, [body])
       const stamp = { ...fnStampFrom(deps, body), ...(query.id && { id: query.id }) }
-      const fn = newFn(body, stamp, defaultsFor(deps, body))
-      const app = state.app(fn.appId)
+      const given = newFn(body, stamp, defaultsFor(deps, body))
+      const app = state.app(given.appId)
       if (app === undefined) throw new FndError('app-not-found', { field: 'app_id' })
+      const fn = withVisitorMark(state, app.id, given)
       const outcome = await adminRequest.propose({
         type: 'fn.create',
         fn: {
@@ -60,7 +62,7 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       const id = idFrom(params.fn_id)
       checkSameId(body, id, 'fn')
       const old = requireFn(state, id)
-      const patch = fnPatch(body, old)
+      const patch = withVisitorMark(state, old.appId, fnPatch(body, old), old)
       const wanted = patchedFn(old, patch)
       if (wanted.memoryMb > functionMemoryMbMax) await fetchBundles(deps, [wanted])
       const atMs = deps.clock.nowMs()

@@ -6,6 +6,7 @@
 import { existsSync, mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { packsDirName } from '../../cluster/files/packs.ts'
+import { tcpOnlySince, withStatedTcpOnly } from '../../model/services/visitors.ts'
 import type { StoredSnapshot } from '../../model/volumes/volume.ts'
 import { Bundles } from '../../store/bundles/bundles.ts'
 import { LmdbRedis } from '../../store/redis/lmdb.ts'
@@ -68,7 +69,9 @@ export class UnpackedBackup implements AsyncDisposable {
   readApp(name: string, clusterVersion = ownCommandVersion): SavedApp {
     using db = new StateDb(join(this.#dir, 'store', 'state.db'))
     db.amend(tx => raiseClusterVersion(tx, Math.min(clusterVersion, ownCommandVersion)))
-    return readSavedApp(db.rows, new SecretBox(this.#dir), name)
+    const saved = readSavedApp(db.rows, new SecretBox(this.#dir), name)
+    if (db.clusterVersion < tcpOnlySince) return saved
+    return { ...saved, fns: saved.fns.map(one => ({ ...one, fn: withStatedTcpOnly(one.fn) })) }
   }
 
   /** Undefined if no app has ever had a key. */

@@ -15,12 +15,7 @@ import { changeAndWait } from '../changes.ts'
 import { readTextFile } from '../env-file.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
-import {
-  describeSchedule,
-  localTime,
-  misreadWarnings,
-  upcomingStarts,
-} from '../output/schedule-text.ts'
+import { describeSchedule, localTime, upcomingStarts } from '../output/schedule-text.ts'
 import { formatTable, printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { headerLine, notePause, printAccepted } from './call.ts'
@@ -244,8 +239,6 @@ async function list(session: Session, path: string | undefined): Promise<void> {
   const rows = all.map(one => [one.function, one.name, one.cron, one.zone, nextText(one)])
   const heading = ['TARGET', 'NAME', 'CRON', 'ZONE', 'NEXT']
   await printTable(session, all, heading, rows, 'no schedules')
-  for (const warning of all.flatMap(one => misreadWarnings(one.function, one)))
-    session.terminal.note(warning)
   for (const name of new Set(all.filter(one => one.queue_paused).map(one => one.function)))
     notePause(session, name)
 }

@@ -1,7 +1,7 @@
 /** Describes schedules in words, so that a misread expression is noticed when it is set. */
 
 import { shellWord } from '../../base/shell-word.ts'
-import { fromAws, nextStarts } from '../../model/schedules/cron.ts'
+import { nextStarts } from '../../model/schedules/cron.ts'
 import { meaningOf } from '../../model/schedules/cron-meaning.ts'
 import {
   isHttpSchedule,
@@ -28,14 +28,6 @@ export function localTime(time: number | string, zone: string): string {
 
 export function upcomingStarts(schedule: Schedule, nowMs: number): number[] {
   return schedule.paused ? [] : nextStarts(schedule, nowMs, 3)
-}
-
-/** Older releases stored AWS's expressions, and those keep the meaning that they had. */
-export function misreadWarnings(path: string, { name, cron }: Schedule): string[] {
-  const meant = fromAws(cron)
-  if (meant === undefined) return []
-  const reading = `schedule ${name} of ${path} reads "${cron}" with seconds first`
-  return [printable(`warning: ${reading}; for AWS's meaning, write "${meant}"`)]
 }
 
 function requestText(schedule: Schedule): string {
@@ -67,7 +59,6 @@ export async function describeSchedule(
   return [
     `schedule ${name} of ${path}: ${await meaningOf(schedule)} (${zone})`,
     ...details.map(line => `  ${line}`),
-    ...misreadWarnings(path, schedule),
   ].map(printable)
 }
 

@@ -20,7 +20,7 @@ export interface ReadinessFacts {
   readonly hadTrigger: boolean
   /**
    * Whether a trigger opens a `port` that is also a private port: when the start ended, and now.
-   * Undefined for any other port, and for one that 0.6.0 stored as closed to visitors.
+   * Undefined for any other port.
    */
   readonly sharing: { readonly atStart: boolean; readonly now: boolean } | undefined
   /** The instance starts in a rollout, so its failure leaves the old version in place. */

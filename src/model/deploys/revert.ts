@@ -6,6 +6,7 @@ import { allowHostSetting } from '../network/host-access.ts'
 import { allowedPortsSetting } from '../network/published-ports.ts'
 import { openInvokeSetting } from '../routing/open-invoke.ts'
 import { finishedMarker } from '../services/finished.ts'
+import { tcpOnlySetting } from '../services/visitors.ts'
 import { invokeKeySetting, jwtKeySetting, privateSetting } from '../settings/settings.ts'
 
 type Strings = Readonly<Record<string, string>>
@@ -18,7 +19,13 @@ export interface Reverted {
 }
 
 /** A rollback must not open an app, or bring back a key that was replaced because it had leaked. */
-const protections = [invokeKeySetting, jwtKeySetting, privateSetting, isolatedSetting]
+const protections = [
+  invokeKeySetting,
+  jwtKeySetting,
+  privateSetting,
+  isolatedSetting,
+  tcpOnlySetting,
+]
 /** The server sets these markers, and they describe no deploy. */
 const markers = [finishedMarker, serviceNamesMarker]
 

@@ -4,7 +4,10 @@ import type { Check } from '../settings/setting-types.ts'
 
 export const isolatedSetting = 'fnd.io/isolated'
 export const allowFromSetting = 'fnd.io/allow-from'
-/** fnd writes this annotation when it creates an app, and leaves it out of responses and limits. */
+/**
+ * Without this annotation, a node of 0.9.0 lets a host's name hide that of a service. New apps get
+ * it until the last node is upgraded. Responses and limits leave it out.
+ */
 export const serviceNamesMarker = 'fnd.io/service-names'
 /** The command version that introduces the three annotations above. */
 export const appNetworkSince = 9
@@ -14,18 +17,12 @@ export interface AppNetwork {
   readonly isIsolated: boolean
   /** The names of the apps whose processes and containers are admitted. They need not exist. */
   readonly allowFrom: readonly string[]
-  /**
-   * A service's name hides a host of the same name. False for an app of an earlier release, which
-   * may rely on that host.
-   */
-  readonly prefersServiceNames: boolean
 }
 
 export function appNetworkOf({ annotations }: Pick<App, 'annotations'>): AppNetwork {
   return {
     isIsolated: annotations[isolatedSetting] === 'true',
     allowFrom: JSON.parse(annotations[allowFromSetting] ?? '[]'),
-    prefersServiceNames: annotations[serviceNamesMarker] === 'true',
   }
 }
 

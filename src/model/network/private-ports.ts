@@ -73,7 +73,7 @@ export function tcpPortsOf(fn: Pick<Fn, 'annotations'> | undefined): readonly nu
   return ports
 }
 
-interface Versions {
+export interface Versions {
   readonly fn: Fn
   readonly rollout?: { readonly previous: Pick<Fn, 'annotations'> | undefined } | undefined
 }

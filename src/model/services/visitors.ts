@@ -1,10 +1,9 @@
 /** Whether a service with private ports may get visitors too. Pure. */
 
-import { opensAnyPort, tcpPortsOf } from '../network/private-ports.ts'
-import type { Annotations, Fn } from '../objects.ts'
+import { opensAnyPort, tcpPortsOf, type Versions } from '../network/private-ports.ts'
+import type { Fn } from '../objects.ts'
 import { functionSettings } from '../settings/function-settings.ts'
 import { annotationKeyOf, readSettings } from '../settings/setting.ts'
-import { isStopped } from './stopped.ts'
 
 type Settings = Pick<Fn, 'annotations'>
 
@@ -12,10 +11,10 @@ const { port } = functionSettings.service
 
 export const portSetting = annotationKeyOf(port)
 
-/**
- * Up to 0.6.0, a port in both `port` and `tcp` refused visitors, even if the service had a trigger.
- * Only a later change that names the port twice adds this marker, so an upgrade publishes nothing.
- */
+export const tcpOnlySetting = annotationKeyOf(functionSettings.access.isTcpOnly)
+export const tcpOnlySince = 13
+
+/** In a cluster that cannot store `tcp-only` yet, the services without this marker have it. */
 export const sharedPortMarker = 'fnd-deploy/shared-port'
 
 export function httpPortOf({ annotations }: Settings): number | undefined {
@@ -27,19 +26,34 @@ export function isHttpPortAlsoPrivate(fn: Settings): boolean {
   return tcpPortsOf(fn).some(one => one === httpPortOf(fn)) && !opensAnyPort(fn)
 }
 
-/** Whether the service's settings rule out visitors, whichever triggers it has. */
-export function refusesVisitors(fn: Settings): boolean {
-  if (opensAnyPort(fn)) return httpPortOf(fn) === undefined
-  return isHttpPortAlsoPrivate(fn) && !(sharedPortMarker in fn.annotations)
+function isTcpOnly({ annotations }: Settings, clusterVersion: number): boolean {
+  return clusterVersion < tcpOnlySince
+    ? !(sharedPortMarker in annotations)
+    : annotations[tcpOnlySetting] === 'true'
 }
 
-/** Adds the marker to the annotations that a change writes, if that change needs it. */
-export function withSharedPortMarker(written: Annotations, old: Annotations = {}): Annotations {
-  // Only a restore writes ports together with a stop, and it brings the marker if there was one.
-  if (isStopped({ annotations: written })) return written
-  const kept = Object.entries({ ...old, ...written }).filter(([, value]) => value !== '""')
-  const isNew =
-    isHttpPortAlsoPrivate({ annotations: Object.fromEntries(kept) }) &&
-    !isHttpPortAlsoPrivate({ annotations: old })
-  return isNew ? { ...written, [sharedPortMarker]: 'true' } : written
+/** Whether the service has `any-port`, and names no port for visitors. */
+export function lacksHttpPort(fn: Settings): boolean {
+  return opensAnyPort(fn) && httpPortOf(fn) === undefined
+}
+
+/** Whether the service's settings rule out visitors, whichever triggers it has. */
+export function refusesVisitors(fn: Settings, clusterVersion: number): boolean {
+  return lacksHttpPort(fn) || (isTcpOnly(fn, clusterVersion) && isHttpPortAlsoPrivate(fn))
+}
+
+/**
+ * Whether `tcp-only` applies to the instances whose port is private too. During a rollout, the
+ * setting of the version that still serves counts as well.
+ */
+export function isClosedToVisitors(route: Versions | undefined, clusterVersion: number): boolean {
+  if (route === undefined || isTcpOnly(route.fn, clusterVersion)) return true
+  const served = route.rollout?.previous
+  return served !== undefined && isTcpOnly(served, clusterVersion) && isHttpPortAlsoPrivate(served)
+}
+
+/** For a restore, in which the server takes a missing setting for that of an unmigrated backup. */
+export function withStatedTcpOnly(fn: Fn): Fn {
+  if (!isHttpPortAlsoPrivate(fn)) return fn
+  return { ...fn, annotations: { [tcpOnlySetting]: 'false', ...fn.annotations } }
 }

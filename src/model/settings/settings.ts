@@ -176,12 +176,12 @@ export const appRules: DescribedRules = {
     values: hostTargets.range,
     help: 'What it may [reach of the host](../topics/isolation.md#reaching-the-host). Only an admin may change it.',
   },
-  // The marker needs a rule, because the restore of an app writes it.
+  // The marker needs a rule, because a client of 0.9.0 writes it when it restores an app.
   [serviceNamesMarker]: {
     since: appNetworkSince,
     check: boolean.check,
-    values: 'set by fnd, and never shown',
-    help: 'The names of the services in this app take precedence over other host names. Every new app has it.',
+    values: 'set by fnd during an upgrade, and never shown',
+    help: 'Only nodes of the previous release read it.',
   },
 }
 

@@ -12,6 +12,7 @@ import { appFrom } from './kinds/apps.ts'
 import { fnFrom } from './kinds/fns.ts'
 import { rolloutFrom } from './kinds/rollouts.ts'
 import { triggerFrom } from './kinds/triggers.ts'
+import { withContent } from './kinds/versions.ts'
 import { type Migration, migrations } from './migrations.ts'
 import { mergeAnnotations } from './patch.ts'
 import { clusterVersionOf, type Row, type Tx, text } from './rows.ts'
@@ -72,9 +73,13 @@ class AppMigration {
   }
 
   #migrateFn(old: Fn, triggers = this.#triggersByFn.get(old.id) ?? []): Fn {
+    const sql = 'SELECT * FROM versions WHERE fn_id = ? AND content NOT NULL ORDER BY number'
+    const versions = readIntact(this.#tx.all(sql, old.id), row =>
+      withContent(old, JSON.parse(text(row, 'content'))),
+    )
     let fn = old
     for (const migration of this.#due) {
-      const settings = migration.fn?.(fn, this.#app, triggers)
+      const settings = migration.fn?.(fn, this.#app, triggers, versions)
       fn = { ...fn, annotations: mergeAnnotations(fn.annotations, settings) }
     }
     return fn

@@ -8,8 +8,12 @@
  * is then reported to the table's listeners as changed.
  */
 
+import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { looksCreatedByFn } from '../../model/routing/open-invoke.ts'
+import { published } from '../../model/settings/sections/published.ts'
+import { service } from '../../model/settings/sections/service.ts'
+import { readSettings } from '../../model/settings/setting.ts'
 
 /**
  * A migration must be pure, because every member computes it by itself. Joining nodes replay it, so
@@ -21,8 +25,16 @@ export interface Migration {
   readonly version: number
   /** Returns the settings to write. The functions are not yet migrated. */
   readonly app?: (app: App, fns: readonly Fn[]) => Settings | undefined
-  /** Returns the settings to write. The app is already migrated. */
-  readonly fn?: (fn: Fn, app: App, triggers: readonly Trigger[]) => Settings | undefined
+  /**
+   * Returns the settings to write. The app is already migrated. `versions` has the function as it
+   * would be in each of its other kept versions.
+   */
+  readonly fn?: (
+    fn: Fn,
+    app: App,
+    triggers: readonly Trigger[],
+    versions: readonly Fn[],
+  ) => Settings | undefined
 }
 
 /** Annotations with JSON text as values, such as `'true'` or `'"all"'`. `'null'` removes one. */
@@ -49,4 +61,43 @@ export const migrations: readonly Migration[] = [
       'fnd-deploy/unapplied-modes': 'null',
     }),
   },
+  { version: 13, app: () => ({ 'fnd.io/service-names': 'null' }) },
+  // Without the marker, a port in both `port` and `tcp` refused visitors, also after a rollback.
+  {
+    version: 13,
+    fn: (fn, _app, _triggers, versions) => {
+      if ('fnd-deploy/shared-port' in fn.annotations) return { 'fnd-deploy/shared-port': 'null' }
+      return [fn, ...versions].some(namesPortTwice) ? { 'fnd.io/tcp-only': 'true' } : undefined
+    },
+  },
+  { version: 13, fn: rewriteAwsSchedules },
 ]
+
+/** `isHttpPortAlsoPrivate` as it was at version 13, which later changes must not affect. */
+function namesPortTwice({ annotations }: Fn): boolean {
+  const {
+    port,
+    tcpPorts = [],
+    opensAnyPort,
+    commands,
+    runsOnce,
+  } = readSettings(service, annotations)
+  const { ports = [] } = readSettings(published, annotations)
+  const targets = ports.filter(one => one.protocol === 'tcp').map(one => one.target)
+  const isAnyPort = opensAnyPort && commands !== undefined && !runsOnce
+  return !isAnyPort && [...tcpPorts, ...targets].some(one => one === port)
+}
+
+/**
+ * AWS's expressions were once accepted, and read with seconds first and with `?` for `*`. Writes
+ * the same times in a form that is still accepted.
+ */
+function rewriteAwsSchedules({ annotations }: Fn): Settings {
+  const rewritten = Object.entries(annotations).flatMap(([key, text]) => {
+    const schedule = key.startsWith('fnd.io/schedule.') ? Object(parseExact(text)) : {}
+    const fields = String(schedule.cron).trim().split(/\s+/)
+    if (fields.length !== 6 || (fields[2] !== '?' && fields[4] !== '?')) return []
+    return [[key, stringifyExact({ ...schedule, cron: fields.join(' ').replaceAll('?', '*') })]]
+  })
+  return Object.fromEntries(rewritten)
+}

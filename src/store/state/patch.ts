@@ -79,7 +79,12 @@ function merge(
 }
 
 /** The server writes these by itself, so they must not take an object over the limit. */
-const uncounted: readonly string[] = [serviceNamesMarker, openInvokeSetting, allowHostSetting]
+const uncounted: readonly string[] = [
+  serviceNamesMarker,
+  openInvokeSetting,
+  allowHostSetting,
+  'fnd.io/tcp-only',
+]
 
 /** The same holds for `isolated`, except where the replay of an old entry `countsIsolated`. */
 export function countAnnotations(keys: readonly string[], countsIsolated = false): number {

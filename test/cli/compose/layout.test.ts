@@ -70,5 +70,5 @@ test('a key that was readable becomes private, and only that deploy names it', (
   const first = deploy({})
   expect(first.modes['/db.key']?.mode).toBe('600')
   expect(first.notes).toContain('only the owner can read /db.key')
-  expect(deploy(first.modes).notes).toBe('')
+  expect(deploy(first.modes).notes).not.toContain('only the owner')
 })

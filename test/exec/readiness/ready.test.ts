@@ -1,7 +1,6 @@
 import { expect, test } from 'bun:test'
 import { findProtocol } from '../../../src/exec/readiness/protocol.ts'
 import { hasSettled, runsOwnProgram } from '../../../src/exec/readiness/settled.ts'
-import { refusesVisitors, withSharedPortMarker } from '../../../src/model/services/visitors.ts'
 
 const after = (ms: number) => ({
   ports: [],
@@ -73,15 +72,4 @@ test.each([
     },
   })
   expect(await findProtocol(listener, 'localhost', new AbortController().signal)).toBe(reaction)
-})
-
-test('a port that an earlier release stored in port and tcp stays closed to visitors', () => {
-  const port = { 'fnd.io/port': '9200' }
-  const both = { ...port, 'fnd.io/tcp': '"9200"' }
-  expect(refusesVisitors({ annotations: both })).toBe(true)
-  expect(withSharedPortMarker(both, both)).toEqual(both)
-  const restored = { ...both, 'fnd.io/stopped-at': '1' }
-  expect(withSharedPortMarker(restored)).toEqual(restored)
-  for (const old of [{}, port])
-    expect(refusesVisitors({ annotations: withSharedPortMarker(both, old) })).toBe(false)
 })

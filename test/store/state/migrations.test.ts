@@ -2,6 +2,8 @@ import { expect, test } from 'bun:test'
 import { instanceIdentityOf } from '../../../src/model/deploys/rollout.ts'
 import type { Annotations, Fn } from '../../../src/model/objects.ts'
 import { hasOpenInvoke } from '../../../src/model/routing/open-invoke.ts'
+import { nextStarts } from '../../../src/model/schedules/cron.ts'
+import { isClosedToVisitors, refusesVisitors } from '../../../src/model/services/visitors.ts'
 import { settingError } from '../../../src/model/settings/settings.ts'
 import type { Change } from '../../../src/store/state/applied.ts'
 import { ownCommandVersion } from '../../../src/store/state/codec.ts'
@@ -166,4 +168,67 @@ test('the markers of Compose go, and the settings that they explained stay', () 
     'fnd-deploy/unapplied-modes': '"none"',
   }
   expect(migrated({ ...kept, ...markers })).toEqual(kept)
+})
+
+test('the marker of service names goes', () => {
+  using shop = openShop()
+  const annotations = { 'fnd.io/service-names': 'true' }
+  shop.run({ type: 'app.create', app: anApp('C', { annotations }) })
+  shop.run({ type: 'cluster.version', version: 13 })
+  expect(shop.state.app('C')?.annotations).toEqual({ 'fnd.io/allow-host': '"all"' })
+})
+
+const portTwice = { 'fnd.io/port': '9200', 'fnd.io/tcp': '"9200"' }
+const published = { 'fnd.io/port': '22', 'fnd.io/publish': '"2222:22"' }
+const anyPort = { ...portTwice, 'fnd.io/any-port': 'true', 'fnd.io/commands': '{"web":""}' }
+
+test.each<[string, Annotations, Annotations]>([
+  ['a closed port', portTwice, { ...portTwice, 'fnd.io/tcp-only': 'true' }],
+  ['a shared port', { ...portTwice, 'fnd-deploy/shared-port': 'true' }, portTwice],
+  ['a closed, published port', published, { ...published, 'fnd.io/tcp-only': 'true' }],
+  ['any port', anyPort, anyPort],
+  ['only a private port', { 'fnd.io/tcp': '"9200"' }, { 'fnd.io/tcp': '"9200"' }],
+])('a service with %s refuses visitors as it did before', (_, annotations, expected) => {
+  expect(migrated(annotations)).toEqual(expected)
+  expect(refusesVisitors({ annotations: expected }, 13)).toBe(refusesVisitors({ annotations }, 12))
+})
+
+test('a port stays closed when an earlier version brings it back', () => {
+  using shop = openShop()
+  shop.run({ type: 'fn.create', fn: aFn('db', 'A', { annotations: portTwice }) })
+  const patch = { annotations: { 'fnd.io/port': '80' } }
+  shop.run({ type: 'fn.deploy', id: 'db', atMs: 6000, patch })
+  shop.run({ type: 'cluster.version', version: 13 })
+  const refuses = () => refusesVisitors(shop.state.fn('db') as Fn, 13)
+  expect(refuses()).toBe(false)
+  shop.run({ type: 'fn.traffic', id: 'db', atMs: 7000, shares: [{ version: 1, percent: 100 }] })
+  expect(refuses()).toBe(true)
+})
+
+test('a port stays closed while its version serves in a rollout', () => {
+  using shop = openShop()
+  shop.run({ type: 'fn.create', fn: aFn('db', 'A', { annotations: portTwice }) })
+  const patch = { annotations: { 'fnd.io/tcp': '""' } }
+  shop.run({
+    type: 'batch',
+    commands: [{ type: 'fn.update', id: 'db', atMs: 6000, patch }],
+    rollout: { id: 'S', atMs: 6000, fnIds: ['db'] },
+  })
+  shop.run({ type: 'cluster.version', version: 13 })
+  expect(shop.state.fn('db')?.annotations['fnd.io/tcp-only']).toBeUndefined()
+  expect(isClosedToVisitors(new RouteTable(shop.db.rows).fnById('db'), 13)).toBe(true)
+})
+
+test.each([
+  ['0 9 * * ? *', '0 9 * * * *'],
+  ['0/5 9 ? * 2 *', '0/5 9 * * 2 *'],
+  ['0 0 9 ? * MON', '0 0 9 ? * MON'],
+  ['0 9 ? * 1', '0 9 ? * 1'],
+])('the schedule %s becomes %s, which is valid and has the same times', (before, after) => {
+  const key = 'fnd.io/schedule.report'
+  const textOf = (cron: string) => `{"cron":"${cron}","body":{"id":9007199254740993}}`
+  expect(migrated({ [key]: textOf(before) })).toEqual({ [key]: textOf(after) })
+  expect(settingError('fn', key, textOf(after))).toBeUndefined()
+  const startsOf = (cron: string) => nextStarts({ cron, zone: 'UTC' }, 0, 50)
+  expect(startsOf(after)).toEqual(startsOf(before))
 })

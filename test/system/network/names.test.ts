@@ -8,7 +8,6 @@ import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImages } from '../docker/service-images.ts'
-import { binaryOf, releaseOf } from '../upgrade/releases.ts'
 
 setDefaultTimeout(240_000)
 
@@ -45,19 +44,18 @@ const files = {
 }
 const hosts = '127.0.0.1 localhost\n127.0.0.9 legacy\n'
 
-async function start(fnd: Fnd, program = binary): Promise<void> {
+async function start(fnd: Fnd): Promise<void> {
   const etc = join(fnd.dir, 'etc')
   for (const name of ['passwd', 'group', 'ld.so.cache']) cpSync(join('/etc', name), join(etc, name))
   writeFileSync(join(etc, 'nsswitch.conf'), 'hosts: files\n')
   writeFileSync(join(etc, 'hosts'), hosts)
-  await fnd.start('unshare', ['-m', 'sh', '-c', `mount --bind ${etc} /etc && exec "$0"`, program])
+  await fnd.start('unshare', ['-m', 'sh', '-c', `mount --bind ${etc} /etc && exec "$0"`, binary])
 }
 
 const deployDb = (app: string, name = 'db') =>
   `deploy db --app ${app} --name ${name} --tcp ${port} --config WORD=${app}`
 const run = (fn: string, body: string, as = user) => as.get(`/t/${fn}`, { method: 'POST', body })
 
-const lastRelease = await binaryOf(releaseOf('2d20a8e'))
 const peers = `127.0.0.1:${await freePort()}`
 const fnd = new Fnd({ FND_SPARE_WORKERS: '1', FND_PEER_LISTEN: peers, FND_ADVERTISE: peers })
 const user = new Workspace(fnd, files)
@@ -167,24 +165,6 @@ test('two nodes on one machine keep apps apart across both', async () => {
     }, 'the second node runs the call')
     expect(seen).toBe(`${second.url},${expected}`)
   }
-})
-
-test('an app of 0.5.0 keeps a name that the host resolves, and gets the others', async () => {
-  await using old = new Fnd()
-  using owner = new Workspace(old, files)
-  await start(old, lastRelease)
-  for (const name of ['db', 'legacy']) await owner.ok(deployDb('a', name))
-  await owner.ok('deploy web --app a --name web')
-  await old.stop()
-  await start(old)
-  const both = `Promise.all([dial('db', ${port}), dial('legacy', ${port})])`
-  expect(await run('a/web', both, owner)).toBe('a,host')
-  for (const line of [deployDb('a', 'legacy'), 'deploy web --app a --name web'])
-    expect((await owner.run(line)).stderr).toMatch(/the name legacy already resolves.*clashes/)
-  writeFileSync(join(old.dir, 'etc/hosts'), '127.0.0.1 localhost\n')
-  expect((await owner.run(deployDb('a', 'legacy'))).stderr).not.toContain('clashes')
-  await owner.ok('restart a/web')
-  expect(await run('a/web', both, owner)).toBe('a,a')
 })
 
 test('without nftables, addresses work, and the doctor and a deploy say what is open', async () => {

@@ -2,11 +2,7 @@
 
 import type { SavedApp, SavedFn, SecretTimes } from '../../../backup/one-app/saved-app.ts'
 import { parseExact } from '../../../base/parse/json-text.ts'
-import {
-  appNetworkOf,
-  isolatedSetting,
-  serviceNamesMarker,
-} from '../../../model/network/app-network.ts'
+import { appNetworkOf, isolatedSetting } from '../../../model/network/app-network.ts'
 import { allowedHostOf, allowHostSetting } from '../../../model/network/host-access.ts'
 import { privateAddressOf, referenceTo, tcpPortsOf } from '../../../model/network/private-ports.ts'
 import { describePublished, publishSetting } from '../../../model/network/published-ports.ts'
@@ -194,12 +190,7 @@ export function describeLosses(saved: SavedApp, present: PresentApp): string[] {
 }
 
 export function appUpdate(app: App, present: WireApp): Values {
-  // Responses leave the marker out, so `present` does not show whether it must be removed.
-  const annotations: Values = {
-    [serviceNamesMarker]: '',
-    ...valuesOf(app.annotations),
-    [restoringSetting]: true,
-  }
+  const annotations: Values = { ...valuesOf(app.annotations), [restoringSetting]: true }
   const sha256 = invokeKeyHashOf(app.annotations)
   // An update that repeats the hidden value keeps the present key, which may replace a leaked one.
   const presentKey = present.annotations?.[invokeKeySetting]

@@ -33,6 +33,16 @@ export const access = {
     note: "A function that Fn's API creates gets `true`. See [Calls by id](../topics/api.md#calls-by-id).",
     restarts: false,
   },
+  isTcpOnly: {
+    name: 'tcp-only',
+    since: 13,
+    type: boolean,
+    default: false,
+    help: 'refuse visitors at a port that is in both port and tcp, even with a trigger',
+    note: 'It has no effect with `any_port`. `--prune` and a rollback keep it.',
+    restarts: false,
+    isAnnotationOnly: true,
+  },
   rateLimit: {
     name: 'rate-limit',
     since: 6,
