@@ -65,8 +65,8 @@ export function explainUnknownArgument(program: Command, error: unknown): unknow
       hint: hintFor(group, word),
     })
   }
-  // Released versions exit with `not-found` in these groups, and with `usage` in all others.
-  if (['calls', 'schedules'].includes(group.name())) return error
+  // `app/fn` is no mistyped command.
+  if (word.includes('/')) return error
   return new CliError('usage', error.message, {
     hint: error.hint ?? `see: fnd help ${group.name()}`,
   })

@@ -46,16 +46,12 @@ function primaryWarnings({ path, members, missing, primaries }: GroupState): War
   return [{ code: 'primary-unavailable', subject: path, message, hint, expected: true }]
 }
 
-/**
- * One app's trouble must not stop a script that upgrades the nodes. The warnings about workers
- * change the exit code all the same, because they do so in released versions.
- */
+/** One app's trouble must not stop a script that upgrades the nodes. */
 function warningOf(one: WireService): Warning {
-  const { type, state, hint = '' } = one
-  const message = serviceText(one)
-  if (type === 'web' || state === 'down') {
-    return { code: 'service-down', message, hint, expected: true }
-  }
-  if (state === 'crashing') return { code: 'process-crashing', message, hint }
-  return { code: 'process-unplaced', message, hint }
+  return { code: codeOf(one), message: serviceText(one), hint: one.hint ?? '', expected: true }
+}
+
+function codeOf({ type, state }: WireService): Warning['code'] {
+  if (type === 'web' || state === 'down') return 'service-down'
+  return state === 'crashing' ? 'process-crashing' : 'process-unplaced'
 }

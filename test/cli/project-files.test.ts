@@ -250,10 +250,6 @@ test('a protective setting may come from an anchor in an unknown field', () => {
   expect(fns.f?.annotations).toEqual({ 'fnd.io/private': true })
 })
 
-test('a protective setting without a value gets a warning', () => {
-  expect(project(`${listed}    private:`).warnings.join()).toContain('private has no value')
-})
-
 test.each([
   ['func.yaml', 'private: true', 'f.ts', 1],
   ['Func.yaml', 'name: f\r\njwt_key: k', '', 1],
@@ -295,18 +291,12 @@ test.each([
   [`${listed}services:\n  f: {start: a}`, 'f is under both services and functions'],
   ['services:\n  web: {imgae: a}', 'services.web needs code, exec, start or image'],
   ['services:\n  web:', 'services.web needs code, exec, start or image'],
+  ['services: {pay: {url: a}}', 'services.pay needs code, exec, start or image'],
+  ['services: [{name: web, image: a}]', 'app.yaml:2: services must be a map of names to values'],
+  [`${listed}    private:`, 'functions.f.private has no value'],
 ])('%j is refused', (text, message) => {
   expect(() => project(text)).toThrow(message)
 })
-
-test.each(['[{name: web, image: a}]', '{pay: {url: a}}', 'all'])(
-  "another tool's services: %s is ignored, as it was before fnd had that field",
-  value => {
-    const { fns, warnings } = project(`services: ${value}\n${listed}`)
-    expect(Object.keys(fns)).toEqual(['f'])
-    expect(warnings).toEqual([expect.stringContaining(':2: services is ignored; it must map each')])
-  },
-)
 
 test.each([
   ['services:\n  web:\n\n# the site\n    start: node a.js', true],
@@ -339,12 +329,19 @@ test.each([
   expect(func(field).warnings).toEqual([expect.stringContaining(` is ignored; ${advice}`)])
 })
 
-test.each(['instances: max', 'files: [src]', 'args: {A: 1}', 'depends_on: {db: {condition: up}}'])(
-  '%s is still ignored with a warning, as in 0.6.0',
-  field => {
-    expect(func(field).warnings).toEqual([expect.stringMatching(/ is ignored; [\w.]+ must be /)])
-  },
-)
+test.each([
+  ['instances: max', 'instances must be'],
+  ['files: [src]', 'files.0 must be like'],
+  ['args: {A: 1}', 'args must be a list'],
+  ['depends_on: {db: {condition: up}}', 'depends_on must be a list'],
+  ['tmpfs: [run]', 'tmpfs.0 must be'],
+  ['aliases: [a b]', 'aliases.0 must be'],
+  ['ulimits: [nofile]', 'ulimits.0 must be'],
+  ['pids_limit: many', 'pids_limit must be'],
+  ['restart: unless-stopped', 'restart must be'],
+])('the malformed %s is refused', (field, message) => {
+  expect(() => func(field)).toThrow(`func.yaml:2: ${message}`)
+})
 
 test.each([
   ['host: a.example', 'it belongs in an entry of services'],

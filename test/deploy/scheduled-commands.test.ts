@@ -200,6 +200,11 @@ test('a move waits for a run, which begins again after a forced move or a lost n
   expect((await moved.ended(awaited.id)).attempts).toMatchObject([{ status: 200 }])
 
   const first = await moved.begin()
+  const late = await fetch(`${cluster.node(0).url}/fnd/v1/nodes/${other.id}/drain`, {
+    method: 'POST',
+    headers: { authorization: `Bearer ${cluster.node(0).token}`, 'fnd-waited-ms': '900000' },
+  })
+  expect([late.status, await late.text()]).toEqual([409, expect.stringContaining('pass --force')])
   expect((await moved.run(`nodes drain ${other.id} --force`)).stderr).toContain('may have cut off')
   await moved.ok(`nodes undrain ${other.id}`)
   ;(await moved.began(first.id, 2)).resolve(new Response('0'))

@@ -71,20 +71,16 @@ test('the first record is no change of an app that an earlier release deployed',
   expect(await work.fails('deploy --app old --stage staging')).toStartWith('2 ')
 })
 
-test('such an app gets a warning, and a question on a terminal', async () => {
+test('a stage replaces such an app only with --force', async () => {
   using work = new Workspace(fnd, project('wiki'))
   await work.ok('deploy')
   await work.ok(forget('wiki'))
   const line = 'deploy --app wiki --stage staging'
-  expect(await runOnTerminal(fnd, work, line, 'no')).toMatchObject({ code: 2, questions: 1 })
+  expect(await work.fails(line)).toStartWith('2 error: wiki may have been deployed without a stage')
   expect(await work.get('/t/wiki/f')).toBe('f live')
-  expect(await work.run(line)).toMatchObject({
-    code: 0,
-    stderr: expect.stringContaining(
-      'warning: wiki may have been deployed without a stage, and this deploy with the stage ' +
-        'staging replaces its code and settings; leave out --app to deploy to wiki-staging\n',
-    ),
-  })
+  await work.ok(`${line} --force`)
+  expect(await runOnTerminal(fnd, work, 'deploy', 'no')).toMatchObject({ code: 2, questions: 1 })
+  expect(await work.get('/t/wiki/f')).toBe('f sandbox')
 })
 
 test("production's token is not told to put staging into its own app", async () => {

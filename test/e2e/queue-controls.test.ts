@@ -99,9 +99,7 @@ test('commands about the calls of a paused queue say that it is paused', async (
     return { id: stdout.trim(), stderr }
   }
   const { id } = await noted('call --async e2e/idle')
-  expect((await noted('schedules add e2e/idle @yearly -d @b.json')).stderr).toContain(
-    'the body is the text "@b.json"; to send the file, use --data-file b.json',
-  )
+  await noted('schedules add e2e/idle @yearly')
   for (const line of [`calls show ${id}`, 'schedules run e2e/idle', 'schedules']) await noted(line)
   const env = { FND_URL: fnd.url, FND_TOKEN: fnd.token }
   await using waiting = Bun.spawn([binary, 'calls', 'result', id], { env, stderr: 'pipe' })

@@ -13,6 +13,14 @@ test('a service that keeps crashing gets a warning, although an instance runs', 
 })
 
 test.each([
+  ['crashing', 'process-crashing'],
+  ['waiting', 'process-unplaced'],
+])("a worker that is %s does not lower the cluster's health", (state, code) => {
+  const worker = { function: 'team/wiki', type: 'worker', reason: '', state } as WireService
+  expect(serviceWarnings([worker])).toMatchObject([{ code, expected: true }])
+})
+
+test.each([
   ['its replacement is not ready', false, true],
   ['it does not start: its health command did not pass within 660 s: exit code 1', true, true],
   ['it does not start: exit code 1', true, false],

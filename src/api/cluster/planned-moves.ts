@@ -17,7 +17,7 @@ export interface PlannedMoveDeps extends Pick<AdminDeps, 'guard'> {
 const responseMsMax = 10_000
 const pollMs = 500
 
-/** The wait for commands ends with only a warning, because scripts rely on a drain's success. */
+/** Rejects with `FndError` if the wait ends in vain, unless the move is forced. */
 export async function waitBeforeMove(
   { guard, commandGate, groups }: PlannedMoveDeps,
   request: Request,
@@ -49,6 +49,10 @@ export async function waitBeforeMove(
   if (timeoutMs < leftMs) {
     const message = `waiting up to ${moveWaitMsMax / 60_000} minutes for ${names}; --force does not wait`
     throw new FndError('waits-for-command', { message })
+  }
+  if (!isForced) {
+    const message = `nothing was changed, because ${moveWaitMsMax / 60_000} minutes were not enough for ${names}; try again later, stop it with fnd abort or fnd calls cancel, or pass --force to cut it off`
+    throw new FndError('volume-refused', { message })
   }
   const message = `warning: this may have cut off ${names}`
   guard.adminRequestOf(request).addNotice(notice('command-cut-off', message))

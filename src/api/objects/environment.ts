@@ -92,7 +92,7 @@ export function checkFnStarts(
     throw new FndError('fn-memory-range', { field: 'memory' })
   // Modules receive config at run time, without a limit.
   if (kind === 'module') return
-  const message = environmentError({ ...app.config, ...fn.config })
+  const message = environmentError(fn.name, { ...app.config, ...fn.config })
   if (message !== undefined) throw new FndError('invalid-field', { field: 'config', message })
 }
 
@@ -103,7 +103,7 @@ function kindOf(image: string, bundles: Pick<Bundles, 'get'>): unknown {
   return manifest !== undefined && 'kind' in manifest ? manifest.kind : 'module'
 }
 
-function environmentError(config: Config): string | undefined {
+function environmentError(fnName: string, config: Config): string | undefined {
   let bytes = reservedBytes
   for (const [name, value] of Object.entries(config)) {
     const own = Buffer.byteLength(name) + Buffer.byteLength(value) + 2
@@ -114,5 +114,5 @@ function environmentError(config: Config): string | undefined {
     bytes += own + pointerBytes
   }
   if (bytes <= environmentBytesMax) return undefined
-  return "config is too long: programs accept at most 2 MB, including the app's config"
+  return `config is too long for ${fnName}: programs accept at most 2 MB, including the app's config; shorten or remove a variable`
 }

@@ -25,7 +25,7 @@ import type { RouteHandlers } from '../handlers.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { checkAliases } from '../rules/aliases.ts'
-import { checkNoCycle } from '../rules/order.ts'
+import { checkNames, checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
 import { checkClient, withUnknownSettings } from './older-clients.ts'
 import { invalid, Plan } from './plan.ts'
@@ -141,8 +141,8 @@ function completeForOlderClient({ state, adminRequest }: Deps, input: ProjectInp
 }
 
 /**
- * Refuses a dependency cycle. A rule checks this too, but not in the dry run that comes before the
- * first step of a deploy.
+ * Refuses an unknown dependency and a cycle. A rule checks the latter too, but not in the dry run
+ * that comes before the first step of a deploy.
  */
 function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
   const dependants = fns.filter(fn => dependenciesOf(fn).length > 0)
@@ -151,6 +151,10 @@ function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
   const stored = input.is_whole && input.prune ? [] : state.fns({ appId: app.id }, page)
   const all = [...fns, ...stored.filter(({ id }) => !fns.some(fn => fn.id === id))]
   for (const fn of dependants) checkNoCycle(fn, all)
+  if (input.is_single || input.is_partial) return
+  // Only the request's own names count, because a stored one may be that of a removed service.
+  for (const { name, annotations } of input.functions)
+    checkNames({ name, annotations: annotations ?? {} }, all)
 }
 
 export function checkPlan(deps: Deps, draft: Plan): void {

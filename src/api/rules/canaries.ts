@@ -22,7 +22,6 @@ function splitsTraffic(step: Command): boolean {
   return step.type === 'fn.traffic' && step.shares.some(({ percent }) => percent % 100 !== 0)
 }
 
-/** Released versions accept a volume or a port during a canary, so that is no refusal. */
 export const endedCanary: Rule = forWrittenFns(change => {
   if (!starvesCanary(change)) return []
   const message =

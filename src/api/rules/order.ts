@@ -2,15 +2,21 @@
 
 import { FndError } from '../../base/errors.ts'
 import type { Fn } from '../../model/objects.ts'
-import { dependenciesOf, findCycle, roleOf } from '../../model/services/order.ts'
+import {
+  dependenciesOf,
+  dependencyErrorOf,
+  findCycle,
+  type OrderedFn,
+  roleOf,
+} from '../../model/services/order.ts'
 import { functionSettings } from '../../model/settings/function-settings.ts'
 import { readSettings } from '../../model/settings/setting.ts'
 import { restoringSetting } from '../../model/settings/settings.ts'
 import { enforce, forWrittenFns, isRollback, type Rule } from './rule.ts'
 
 /**
- * An unknown name only warns. Services can then be removed in any order, and 0.6.0 deployed
- * projects that list anything in this field.
+ * An unknown name only warns, so that services can be created and removed one by one, in any order.
+ * The deploy of a project refuses it.
  */
 export const declaredOrder: Rule = ({ after: app, fns }) => {
   // A restore writes the functions one by one.
@@ -33,14 +39,11 @@ export const declaredOrder: Rule = ({ after: app, fns }) => {
   })
 }
 
-function checkNames(fn: Fn, all: readonly Fn[]): void {
-  const unknown = dependenciesOf(fn).find(name => !all.some(one => one.name === name))
-  if (unknown !== undefined) {
-    throw refusal(
-      `${fn.name} depends on ${unknown}, but its app has no such service; ` +
-        'deploy that, or remove it from depends_on',
-    )
-  }
+/** `all` has the functions of its app. Throws `FndError`. */
+export function checkNames(fn: OrderedFn, all: readonly Fn[]): void {
+  const names = all.map(({ name }) => name)
+  const error = dependencyErrorOf(fn, names)
+  if (error !== undefined) throw refusal(error)
 }
 
 /** `all` has the functions of its app. Throws `FndError`. */

@@ -5,13 +5,11 @@ import { runsOnce } from '../../model/images/service.ts'
 import { hasTcpPorts } from '../../model/network/private-ports.ts'
 import type { Fn } from '../../model/objects.ts'
 import { schedulesOf } from '../../model/schedules/schedule.ts'
+import { restoringSetting } from '../../model/settings/settings.ts'
 import type { FnState } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'
 import { checkFnStarts } from '../objects/environment.ts'
 import { enforce, type Facts, forWrittenFns, isRollback, isWritten, type Rule } from './rule.ts'
-
-/** Released versions accept an app's config below this length without a look at its functions. */
-const uncheckedConfigLength = 32 * 1024
 
 export const fitsProcess: Rule = ({ fns }, facts) =>
   fns.flatMap(change => {
@@ -23,10 +21,13 @@ export const fitsProcess: Rule = ({ fns }, facts) =>
     ]
     // A config that is too long already does not stand in the way of other changes.
     if (before && Bun.deepEquals(inputsOf(before), inputsOf(after))) return []
-    const onlyWarns = isWritten(change)
-      ? isRollback(change)
-      : JSON.stringify(after.app.config).length < uncheckedConfigLength
-    return enforce(after, onlyWarns, () => checkFnStarts(facts, after.app, after.wanted))
+    const judge = (state: FnState, onlyWarns: boolean) =>
+      enforce(state, onlyWarns, () => checkFnStarts(facts, state.app, state.wanted))
+    const goesBack =
+      isRollback(change) || facts.undoesDeploy || restoringSetting in after.app.annotations
+    // Nor does a function that cannot start stand in the way of a change of its app's config.
+    const wasBroken = !isWritten(change) && before !== undefined && judge(before, true).length > 0
+    return judge(after, goesBack || wasBroken)
   })
 
 /** The address of a private port would otherwise be printed, and nothing would accept there. */

@@ -55,7 +55,7 @@ export function addSchedules(program: CliCommand): void {
       ).conflicts(['data', 'dataFile', 'method', 'path', 'header']),
     )
     .option('--enter', "run the command in the service's running container, as fnd enter does")
-    .option('-d, --data <text>', 'request body of each call')
+    .option('-d, --data <text>', 'request body of each call: text, or @file')
     .addOption(new Option('--data-file <file>', 'read the body from a text file').conflicts('data'))
     .option('-X, --method <method>', 'HTTP method of each call (default: POST)')
     .option('--path <path>', 'path and query, as the app sees them (default: /)')
@@ -168,17 +168,13 @@ async function add(
 ): Promise<void> {
   const { fn } = await requireFn(session.client, path)
   const { zone, command, enter, data, dataFile, method, header, overlap } = options
-  // Unlike in `fnd call`, this is text: released versions stored it so.
-  if (/^@\S+$/.test(data ?? '')) {
-    const fix = `to send the file, use --data-file ${data?.slice(1)}`
-    session.terminal.note(`warning: the body is the text "${data}"; ${fix}`)
-  }
+  const file = dataFile ?? /^@(.+)/s.exec(data ?? '')?.[1]
   const value = {
     cron,
     zone,
     command,
     enter,
-    body: bodyFrom(dataFile === undefined ? data : readTextFile(dataFile)),
+    body: bodyFrom(file === undefined ? data : readTextFile(file)),
     method: method?.toUpperCase(),
     path: options.path,
     headers: header && Object.fromEntries(header),

@@ -1,4 +1,4 @@
-/** Finds input that is accepted, as in earlier releases, but is likely a mistake. Pure. */
+/** Finds input that is valid, but is likely a mistake. Pure. */
 import { annotationOf, protectionAskedBy } from '../../model/settings/protective.ts'
 
 type Values = Readonly<Record<string, unknown>>

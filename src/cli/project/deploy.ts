@@ -2,6 +2,7 @@
 
 import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { dependencyErrorOf } from '../../model/services/order.ts'
 import type { WireBacklog } from '../../wire/calls.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
 import { describeKeys, exportAdvice } from '../apps/losses.ts'
@@ -24,6 +25,7 @@ import { findAppName, loadProject, type Project, type ProjectFn } from './load.t
 import { appRequest, fnRequest } from './request.ts'
 import { checkStage, recordStage } from './stage-check.ts'
 import { ownAppOf, stageKey, stageValueOf } from './stage-rule.ts'
+import type { Variables } from './variables.ts'
 import { projectWarnings } from './warnings.ts'
 
 export async function deployProjects(
@@ -113,6 +115,7 @@ export async function targetOf(
   const app = appRequest(project, variables)
   const storedApp = await findApp(client, app.name)
   const storedFns = storedApp === undefined ? [] : await listFns(client, storedApp.id)
+  checkDependencies(routed, prune && project.isWhole ? [] : storedFns, options, variables)
   await checkStage(session, project, { app: storedApp, fns: storedFns }, options)
   if (app.redis === false) await confirmLossOfKeys(session, app.name, options)
   const shared = {
@@ -153,7 +156,9 @@ export async function targetOf(
   const pendingSecrets =
     storedApp && left.length > 0 ? await listPendingSecrets(client, storedApp.id) : []
   const keptPaths = prune ? [] : dropped.map(({ name }) => `${app.name}/${name}`)
-  const stage = storedApp === undefined && { [stageKey]: stageValueOf(project) }
+  // A stage's first deploy may fail halfway, and its next one must then not need --force.
+  const isFirst = storedApp === undefined || (storedFns.length === 0 && project.stage !== undefined)
+  const stage = isFirst && { [stageKey]: stageValueOf(project) }
   return {
     app: { ...app, annotations: { ...app.annotations, ...stage } },
     fns,
@@ -176,6 +181,20 @@ export async function targetOf(
       }
       await terminal.line(await describeProject(app.name, result, facts, options))
     },
+  }
+}
+
+/** The server checks this too, but only after the builds, and without the name of the file. */
+function checkDependencies(
+  fns: readonly ProjectFn[],
+  staying: readonly { readonly name: string }[],
+  options: ProjectOptions,
+  variables: Variables,
+): void {
+  const names = [...fns, ...staying].map(({ name }) => name)
+  for (const fn of fns) {
+    const error = dependencyErrorOf(fnRequest(fn, fnFieldsFrom(options), variables), names)
+    if (error !== undefined) throw new CliError('usage', `${fn.file}: ${error}`)
   }
 }
 

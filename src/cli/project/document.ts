@@ -1,7 +1,6 @@
 /** Reads func.yaml and app.yaml into typed values. Every error names its file, line and field. */
 
 import { isAlias, isMap, isScalar, isSeq } from 'yaml'
-import { CliError } from '../../base/cli-error.ts'
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import { isApiField } from '../../model/settings/function-settings.ts'
 import { placeOf, protectionAskedBy } from '../../model/settings/protective.ts'
@@ -182,6 +181,11 @@ export function list<T>(item: Reader<T>): Reader<T[]> {
   return yaml => items({ ...yaml, isStage: false }).map(item)
 }
 
+/** For a field that other tools write as a map, such as `depends_on`. */
+export function textList(item: Reader<string>): Reader<string[]> {
+  return yaml => (isMap(yaml.node) ? fail(yaml, 'must be a list, as in [a, b]') : list(item)(yaml))
+}
+
 /** Reads a single value with `short`, and a list or a map with `long`. */
 export function shortOrLong<T>(short: Reader<T>, long: Reader<T>): Reader<T> {
   return yaml => (isScalar(yaml.node) ? short : long)(yaml)
@@ -238,44 +242,9 @@ export function ownMap<T>(value: Reader<T>): Reader<Record<string, T>> {
   }
 }
 
-function ignore(key: string, yaml: YamlValue, advice: string | undefined): undefined {
+function ignore(key: string, yaml: YamlValue, advice: string | undefined): void {
   refuseProtective(key, yaml)
   warn(yaml, advice === undefined ? 'is ignored' : `is ignored; ${advice}`)
-}
-
-/**
- * Reads a map whose entries have some of the fields `known`. Any other value is that of another
- * tool that shares the file, and gets the warning of an unknown field.
- */
-export function mapIfOwn<T>(
-  value: Reader<T>,
-  known: readonly string[],
-): Reader<Record<string, T> | undefined> {
-  const isOwn = (yaml: YamlValue): boolean =>
-    isEmpty(yaml) ||
-    (isMap(yaml.node) &&
-      namesOf(yaml).some(name => known.includes(name) || adviceForField(name, known)))
-  return yaml => {
-    const all = isMap(yaml.node) ? entries(yaml) : undefined
-    if (all?.length === 0 || all?.some(([, one]) => isOwn(one))) return map(value)(yaml)
-    return ignore('', yaml, 'it must map each name to its fields, as in web: {code: .}')
-  }
-}
-
-/**
- * For a field that 0.6.0 ignored, under a name that other tools use too. A value in their form,
- * such as `instances: max`, must not fail a project that has deployed until now.
- */
-export function orIgnored<T>(value: Reader<T>): Reader<T | undefined> {
-  return yaml => {
-    try {
-      return value(yaml)
-    } catch (error) {
-      if (!(error instanceof CliError)) throw error
-      const { message } = error
-      return ignore('', yaml, message.slice(Math.max(0, message.indexOf(` ${yaml.field}`) + 1)))
-    }
-  }
 }
 
 export type Readers = Readonly<Record<string, Reader<unknown>>>
@@ -298,7 +267,8 @@ export function fields<R extends Readers, Main extends keyof R & string = never>
     for (const [key, one] of given) {
       const removal = key === main ? undefined : removalOf(one, key)
       if (removal === undefined && isEmpty(one)) {
-        if (key === 'private' || key === 'jwt_key') warn(one, 'has no value, and protects nothing')
+        if (key === 'private' || key === 'jwt_key')
+          fail(one, 'has no value, and would protect nothing; give it one, or remove it')
         continue
       }
       if (Object.hasOwn(readers, key)) values[key] = removal ?? readers[key]?.(one)

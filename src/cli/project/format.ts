@@ -18,10 +18,8 @@ import {
   json,
   list,
   map,
-  mapIfOwn,
   namesOf,
   oneOf,
-  orIgnored,
   ownMap,
   pairs,
   type Reader,
@@ -31,6 +29,7 @@ import {
   stages,
   template,
   text,
+  textList,
   verbatim,
   whole,
 } from './document.ts'
@@ -88,7 +87,7 @@ const cpus: Reader<number | undefined> = yaml =>
 
 /** A list for a setting that is stored with commas. */
 function joined(item: Reader<string>): Reader<string> {
-  return yaml => list(item)(yaml).join()
+  return yaml => textList(item)(yaml).join()
 }
 
 /** A file or folder of the project, or a text, that a container sees at `target`. */
@@ -159,23 +158,23 @@ const func = {
   proxy_protocol: joined(settings.proxy_protocol),
   volumes: joined(settings.volumes),
   named_volumes: joined(settings.named_volumes),
-  tmpfs: orIgnored(joined(settings.tmpfs)),
+  tmpfs: joined(settings.tmpfs),
   tmpfs_options: map(text),
   cap_drop: joined(settings.cap_drop),
-  aliases: orIgnored(joined(settings.aliases)),
-  depends_on: orIgnored(joined(settings.depends_on)),
+  aliases: joined(settings.aliases),
+  depends_on: joined(settings.depends_on),
   networks: joined(settings.networks),
   ignore_health_of: joined(settings.ignore_health_of),
-  instances: orIgnored(settings.instances),
+  instances: settings.instances,
   async_methods: joined(settings.async_methods),
-  args: orIgnored(list(verbatim)),
+  args: textList(verbatim),
   entrypoint_args: list(verbatim),
   unset_variables: list(verbatim),
-  ulimits: orIgnored(joined(settings.ulimits)),
-  pids_limit: orIgnored(settings.pids_limit),
-  restart: orIgnored(settings.restart),
+  ulimits: joined(settings.ulimits),
+  pids_limit: settings.pids_limit,
+  restart: settings.restart,
   health_command: shortOrLong(yaml => ['/bin/sh', '-c', verbatim(yaml)], list(verbatim)),
-  files: orIgnored(list(mountedFile)),
+  files: list(mountedFile),
   secret_files: map(text),
   file_modes: map(fields({ mode: text, owner: text, default_owner: text, exact: flag })),
   volume_subfolders: map(map(fields({ mode: text, owner: text }))),
@@ -216,7 +215,7 @@ const app = {
   memory_quota: (yaml => parseQuota(text(yaml)) ?? fail(yaml, `must be ${quotaSyntax}`)) as Reader<
     number | ''
   >,
-  services: mapIfOwn(funcFields, [...Object.keys(func), 'stages']),
+  services: map(funcFields),
   functions: map(funcFields),
 }
 

@@ -5,7 +5,7 @@ import type { Project } from './load.ts'
 export const stageKey = 'fnd-deploy/stage'
 
 export interface DeployedApp {
-  /** The value of `stageKey`. Apps that an earlier release or no project has deployed lack it. */
+  /** The value of `stageKey`. An app that no project has deployed may lack it. */
   readonly recorded: unknown
   readonly hasFunctions: boolean
 }
@@ -54,7 +54,7 @@ export function stageClashOf(
   const [other] = (name !== plainApp && [...stageApps].find(([, app]) => app === name)) || []
   if (ownApp === name || (stage === undefined && other === undefined)) return undefined
   return {
-    isRefused: false,
+    isRefused: true,
     message: `${name} may have been deployed ${phraseOf(other)}, and ${replaces}`,
     hint: leaveOut,
   }

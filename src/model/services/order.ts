@@ -48,6 +48,16 @@ export function dependenciesOf(fn: OrderedFn): string[] {
   return textOf(fn, service.dependsOn).split(',').filter(Boolean)
 }
 
+/** `names` are those of the functions of its app. */
+export function dependencyErrorOf(fn: OrderedFn, names: readonly string[]): string | undefined {
+  const unknown = dependenciesOf(fn).find(name => !names.includes(name))
+  if (unknown === undefined) return undefined
+  return (
+    `${fn.name} depends on ${unknown}, but its app has no such service; ` +
+    'add that service, or correct depends_on'
+  )
+}
+
 /**
  * Returns how far the server must have started before the client starts. A dependency that fnd has
  * only inferred stops blocking the client when the server's start stalls.

@@ -108,11 +108,12 @@ const apps = {
   },
   'process-crashing': {
     meaning:
-      'A [worker](../topics/services.md#workers) has exited three times, at most five minutes apart.',
+      'A [worker](../topics/services.md#workers) has exited three times, at most five minutes apart. It changes the exit code only with `--strict`.',
     remedy: 'Read `fnd logs`. The warning ends after a run of at least 30 s.',
   },
   'process-unplaced': {
-    meaning: 'No active node has the memory or the runtime for a worker.',
+    meaning:
+      'No active node has the memory or the runtime for a worker. It changes the exit code only with `--strict`.',
     remedy: 'Add or undrain a node, or lower the count.',
   },
   'process-unknown': {

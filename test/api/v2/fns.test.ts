@@ -139,6 +139,21 @@ describe('PUT /v2/fns/:id', () => {
     expect([together.status, together.body.message]).toEqual([400, expect.stringContaining('2 MB')])
   })
 
+  test("an app's short config must fit too, unless the function is broken", async () => {
+    const value = 'x'.repeat(125 * 1024)
+    const config = Object.fromEntries(Array.from({ length: 16 }, (_, n) => [`C${n}`, value]))
+    const fn = await create({ config })
+    const change = { config: { MORE: 'x'.repeat(20 * 1024) } }
+    const setOnApp = (body: object) => api.call('PUT', `/v2/apps/${appId}`, body)
+    expect((await setOnApp(change)).body.message).toContain(`config is too long for ${fn.name}`)
+    await api.store.state.propose({ type: 'app.update', id: appId, atMs: 1, patch: change })
+    expect((await setOnApp({ config: { OTHER: 'a' } })).status).toBe(200)
+    expect((await setOnApp({ config: { MORE: '' } })).status).toBe(200)
+    const restored = { ...change, annotations: { 'fnd.io/restoring': true } }
+    expect((await setOnApp(restored)).status).toBe(200)
+    await setOnApp({ config: { MORE: '', OTHER: '' }, annotations: { 'fnd.io/restoring': '' } })
+  })
+
   test('a variable can be empty, when it is created and later', async () => {
     const fn = await create({ config: { a: '1' }, empty_config: ['b'] })
     expect(fn.config).toEqual({ a: '1', b: '' })

@@ -19,13 +19,20 @@ test.each([
 })
 
 test.each([
-  'hostname: "{{.Node.ID}}"',
-  'pids_limit: many',
-  'tty: perhaps',
-  'ulimits: [nofile]',
-  'ulimits: {rtprio: 99}',
-  'ulimits: {nofile: {soft: 20, hard: 10}}',
-])('%s still deploys, with a warning', keys => {
+  ['hostname: a b', 'hostname must be'],
+  ['pids_limit: many', 'pids_limit must be a whole number'],
+  ['tty: perhaps', 'tty must be true or false'],
+  ['stdin_open: [true]', 'stdin_open must be a single value'],
+  ['ulimits: [nofile]', 'ulimits must be a map'],
+  ['ulimits: {nofiles: 10}', 'ulimits.nofiles is not a limit; use one of core,'],
+  ['ulimits: {nofile: {soft: 20, hard: 10}}', 'ulimits.nofile must be a number'],
+  ['deploy: {update_config: {order: soon}}', 'deploy.update_config.order must be'],
+  ['deploy: {rollback_config: stop-first}', 'deploy.rollback_config must be a map'],
+])('%s is refused', (keys, message) => {
+  expect(withWeb(keys).refusals).toEqual([expect.stringContaining(`: services.web.${message}`)])
+})
+
+test.each(['hostname: "{{.Node.ID}}"', 'ulimits: {rtprio: 99}'])('%s only warns', keys => {
   const { fn, refusals, notes } = withWeb(keys)
   expect(refusals).toEqual([])
   expect(notes).toContain('is ignored')

@@ -39,9 +39,10 @@ test.each(['0440', '0o440', '288', '"0440"', '"440"', '"0o440"', `"\${MODE:-0440
   },
 )
 
-test('a mode that is not octal is pointed out', () => {
+test('a mistake in a mode or an owner is pointed out', () => {
   expect(withSecret('mode: 400').notes).toContain('is the decimal number 400, which means 0620')
-  expect(withSecret('mode: 600').notes).toContain('is ignored, because 01130 is above 0777')
+  expect(withSecret('mode: 600').refusals.join()).toContain('means 01130, which is above 0777')
+  expect(withSecret('uid: www').refusals.join()).toContain('uid must be a whole number')
   expect(withSecret('mode: rw').refusals.join()).toContain('must be an octal mode')
 })
 

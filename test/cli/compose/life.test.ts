@@ -13,12 +13,10 @@ test.each([
   expect(withWeb(keys).fn().fields.restart).toBe(policy)
 })
 
-test('the order of an update applies, and a mistake in it only warns', () => {
+test('the order of an update applies', () => {
   const read = (order: string) => withWeb(`deploy: {update_config: {order: ${order}, delay: 1s}}`)
   expect(read('stop-first').fn().fields.update_order).toBe('stop-first')
   expect(read('start-first').fn().fields.update_order).toBeUndefined()
-  expect(read('[soon]').refusals).toEqual([])
-  expect(read('soon').notes).toContain('order is ignored')
 })
 
 test('only a job that the file does not name as one is presumed', () => {

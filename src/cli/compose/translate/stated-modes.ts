@@ -28,14 +28,12 @@ function modeOf(value: Value | undefined): string | undefined {
   const bits = isTyped ? Number(text) : Number.parseInt(text.replace('0o', ''), 8)
   const octal = bits.toString(8).padStart(3, '0')
   const advice = 'write an octal mode with a leading zero, such as 0440'
-  if (bits > 0o777) return value.warn(`is ignored, because 0${octal} is above 0777; ${advice}`)
+  if (bits > 0o777) return value.refuse(`means 0${octal}, which is above 0777; ${advice}`)
   if (isTyped && /^4[04][04]$/.test(text))
     value.warn(`is the decimal number ${text}, which means 0${octal}; ${advice}`)
   return octal
 }
 
 function idOf(value: Value | undefined): number | undefined {
-  const text = value?.text() ?? ''
-  if (text === '') return undefined
-  return /^\d{1,9}$/.test(text) ? Number(text) : value?.warn('is ignored, because it is no number')
+  return value?.text() ? value.count() : undefined
 }
