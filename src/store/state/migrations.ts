@@ -55,11 +55,7 @@ export const migrations: readonly Migration[] = [
   { version: 13, app: app => unlessSet(app, { 'fnd.io/allow-host': '"all"' }) },
   {
     version: 13,
-    fn: () => ({
-      'fnd-deploy/inherited-restart': 'null',
-      'fnd-deploy/open-keys': 'null',
-      'fnd-deploy/unapplied-modes': 'null',
-    }),
+    fn: () => ({ 'fnd-deploy/inherited-restart': 'null', 'fnd-deploy/open-keys': 'null' }),
   },
   { version: 13, app: () => ({ 'fnd.io/service-names': 'null' }) },
   // Without the marker, a port in both `port` and `tcp` refused visitors, also after a rollback.

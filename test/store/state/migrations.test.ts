@@ -162,11 +162,7 @@ function migrated(annotations: Annotations): Annotations | undefined {
 
 test('the markers of Compose go, and the settings that they explained stay', () => {
   const kept = { 'fnd-deploy/unused-hostname': '"rabbit"', 'fnd.io/restart': '"always"' }
-  const markers = {
-    'fnd-deploy/inherited-restart': 'true',
-    'fnd-deploy/open-keys': 'true',
-    'fnd-deploy/unapplied-modes': '"none"',
-  }
+  const markers = { 'fnd-deploy/inherited-restart': 'true', 'fnd-deploy/open-keys': 'true' }
   expect(migrated({ ...kept, ...markers })).toEqual(kept)
 })
 
