@@ -68,7 +68,16 @@ async function withFnd(dir: string): Promise<number> {
   await using limit = new MemoryLimit(limitMb)
   await using fnd = await BenchFnd.start({}, limit.wrap(binary))
   return await countApps(async index => {
-    await fnd.runBeside([binary, 'deploy', dir, '--app', `app${index}`, '--name', 'web'])
+    await fnd.runBeside([
+      binary,
+      'deploy',
+      dir,
+      '--app',
+      `app${index}`,
+      '--name',
+      'web',
+      '--runtime=embedded',
+    ])
     return `${fnd.url}/t/app${index}/web/`
   })
 }

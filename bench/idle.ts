@@ -37,7 +37,13 @@ async function deploy(member: BenchMember, number: number): Promise<void> {
   writeFileSync(join(dir, 'Procfile'), `web: node server.js\n${worker}`)
   writeFileSync(join(dir, 'server.js'), source)
   const flags = ['--app', app, '--memory', '128', ...(number % 5 === 0 ? ['--volume', 'data'] : [])]
-  const { code, stderr } = await member.runBeside([binary, 'deploy', dir, ...flags])
+  const { code, stderr } = await member.runBeside([
+    binary,
+    'deploy',
+    dir,
+    '--runtime=embedded',
+    ...flags,
+  ])
   if (code !== 0) throw new Error(`cannot deploy ${app}: ${stderr}`)
 }
 

@@ -40,7 +40,7 @@ await using store = await S3Store.start()
 await using node = await Fnd.start()
 using user = new Workspace(node, {
   'web/server.js': server,
-  'web/Procfile': 'web: node server.js',
+  'web/Procfile': 'web: bun server.js',
   'hello.ts': 'export default () => "Hello"',
 })
 const bucket = `s3://bucket/fnd --endpoint ${store.directUrl} --key-file backup.key`

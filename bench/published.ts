@@ -30,7 +30,7 @@ const web = { fnd: await newAddress(), nginx: await newAddress() }
 
 await using node = await Fnd.start()
 using user = new Workspace(node, {
-  'files/Procfile': 'web: node files.js',
+  'files/Procfile': 'web: bun files.js',
   'files/files.js': `const large = Buffer.alloc(2 ** 20)
     const routes = { '/': new Response('hello'), '/large': new Response(large) }
     Bun.serve({ port: 9000, routes })`,

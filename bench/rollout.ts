@@ -43,7 +43,7 @@ async function expectExit(code: number, ...args: string[]): Promise<void> {
 
 function deploy(body: string, code = 0, ...flags: string[]): Promise<void> {
   write(body)
-  return expectExit(code, 'deploy', '.', '--app=shop', '--name=web', ...flags)
+  return expectExit(code, 'deploy', '.', '--app=shop', '--name=web', '--runtime=embedded', ...flags)
 }
 
 const seen = { calls: 0, failures: 0, slowestMs: 0 }

@@ -64,7 +64,7 @@ async function pauseGrowth(perDir: number): Promise<number> {
   await using fnd = await Fnd.start()
   using owner = new Workspace(fnd, {
     'server.js': manyFiles(perDir),
-    Procfile: 'web: node server.js',
+    Procfile: 'web: bun server.js',
   })
   await owner.ok('deploy . --app shop --name web --volume data --timeout 300')
   async function medianMs(files: number): Promise<number> {
@@ -94,7 +94,7 @@ if (values['only-growth']) {
 
 await using cluster = await LocalCluster.start(3)
 const node = cluster.node(0)
-using user = new Workspace(node, { 'server.js': server, Procfile: 'web: node server.js' })
+using user = new Workspace(node, { 'server.js': server, Procfile: 'web: bun server.js' })
 await user.ok('deploy . --app shop --name web --volume data --timeout 300 --memory 2048')
 const url = `${node.url}/t/shop/web`
 const route = '/fnd/v1/volumes/shop/web'

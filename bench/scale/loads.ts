@@ -58,7 +58,7 @@ export default () => ${compute}.toString('hex')`,
 const respond = (_, response) => response.end(${compute})
 require('node:http').createServer(respond).listen(process.env.PORT)`,
     },
-    deploy: '.',
+    deploy: '. --runtime embedded',
     clientsPerNode: 8,
   },
 }

@@ -12,6 +12,8 @@ import { timeOf } from './times.ts'
 
 const shared = join(root, '../shared')
 const binary = 'dist/fnd'
+/** Keeps the services that say `node` on the embedded runtime. */
+const onEmbedded = '.ci/fnd-embedded'
 const sampleCache = '/var/cache/fnd-tests/samples'
 
 export const hasSharedSuites = existsSync(shared)
@@ -102,9 +104,10 @@ export const sharedSuites: readonly Job[] = [
   suite('redis/commands', ['node', '.ci/redis-cases.mjs', join(shared, 'redis/cts.json'), binary]),
   suite('redis/libraries', ['node', '.ci/redis.mjs', join(shared, 'redis/run.mjs'), binary]),
   suite('compose', ['node', join(shared, 'compose/run.mjs'), binary]),
-  samples('zoo', 'zoo/cases'),
+  samples('zoo', 'zoo/cases', [onEmbedded]),
   samplesOnNode(),
   samples('apps', 'apps'),
+  samples('apps/embedded', 'apps', [onEmbedded]),
   cases('cases'),
   cases('faults/access'),
   cases('faults/apart'),
@@ -128,7 +131,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/input'),
   cases('faults/meaning'),
   cases('faults/network'),
-  cases('faults/node'),
+  cases('faults/node', { program: onEmbedded }),
   cases('faults/offsite'),
   cases('faults/production'),
   cases('faults/releases'),

@@ -30,14 +30,10 @@ export interface StartFailure {
   /** The status of the response from the health path. */
   readonly status?: number
   readonly runtime?: string
-  /** A version of Node in the cluster that fits, if the embedded runtime failed. */
-  readonly node?: string
   /** The TCP ports that its image exposes. */
   readonly exposed?: readonly number[]
   /** The private port that did not become ready. */
   readonly private_port?: number
-  /** How it failed when the deploy tried it again on Node. */
-  readonly on_node?: Omit<StartFailure, 'on_node'>
 }
 
 export interface FndErrorOptions {

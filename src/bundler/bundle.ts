@@ -30,6 +30,7 @@ import {
 } from './platform.ts'
 import { type DeclaredSchedule, declaredSchedules } from './schedules.ts'
 import { checkExecutable, filesUsedByScript, isExecutableAt } from './script.ts'
+import type { NodeUse } from './service/node-use.ts'
 import { type StartScript, startScriptOf } from './start-script.ts'
 import { manifestOf } from './trace/package-json.ts'
 import { servesProject } from './trace/references.ts'
@@ -67,6 +68,8 @@ export interface BundleContent<M = Exclude<BundleManifest, { kind: 'image' | 'fi
   readonly inputDir?: string
   /** What was left out of a service's directory, relative to it. */
   readonly omitted?: readonly string[]
+  /** Set if a service's commands start Node. In the manifest, it would change the code's hash. */
+  readonly nodeUse?: NodeUse | undefined
   /** The schedules that the project declares for another platform. */
   readonly schedules?: readonly DeclaredSchedule[]
   /** Native code for other platforms than the server's, which may explain a failed start. */

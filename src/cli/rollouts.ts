@@ -1,6 +1,5 @@
 /** Follows the rollouts that a change has started, until the new instances serve. */
 
-import { setTimeout as sleep } from 'node:timers/promises'
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
 import { commandWaitText } from '../model/deploys/rollout-text.ts'
@@ -113,37 +112,6 @@ export async function waitForRollouts(
   }
 }
 
-/** Shows the progress of rollouts for which the server waits, until the result is disposed. */
-export function watchRollouts({ client, terminal }: Session, fnIds: readonly string[]) {
-  const ended = new AbortController()
-  const { signal } = ended
-  const shown = new Set<string>()
-  const running = new Map<string, readonly RolloutStatus[]>()
-  const watch = async (fn_id: string): Promise<void> => {
-    while (!signal.aborted) {
-      await sleep(quietMs, undefined, { signal })
-      const response = await client.open('GET /fnd/v1/fns/:fn_id/rollouts', { fn_id, signal })
-      const { items } = response.ok ? await response.json() : { items: [] }
-      const open = items.filter(({ state }) => state === 'running')
-      running.set(fn_id, open)
-      for (const line of open.map(progressOf)) {
-        if (!shown.has(line)) terminal.note(line)
-        shown.add(line)
-      }
-    }
-  }
-  // The request itself reports a server that cannot be reached.
-  for (const id of fnIds) void watch(id).catch(() => undefined)
-  return {
-    /** Undefined while no rollout is known to run. */
-    describeInterruption(): string | undefined {
-      const items = [...running.values()].flat()
-      return items.length === 0 ? undefined : interruptionOf(items)
-    },
-    [Symbol.dispose]: () => ended.abort(),
-  }
-}
-
 /**
  * The function's running or failed rollout, for a remark beside another result. Undefined also if
  * the server cannot say, because that must not hide the result.
@@ -170,7 +138,7 @@ export async function withRolloutFailure(
   const untilMs = performance.now() + decisionMsMax
   let rollout = await findRollout(client, fnId)
   while (rollout?.state === 'running' && performance.now() < untilMs) {
-    await sleep(pollMsMax)
+    await Bun.sleep(pollMsMax)
     rollout = await findRollout(client, fnId)
   }
   if (rollout?.state !== 'failed') return error

@@ -8,13 +8,9 @@ import { asServiceError } from '../exec/instances/service-error.ts'
 import { postponeTrial, type Trial, type TryStart } from '../exec/instances/trial.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { containerRuntime, imageServiceOf } from '../model/images/service.ts'
-import { nodeRangeOf } from '../model/manifests/on-node.ts'
+import { asksForNode } from '../model/manifests/on-node.ts'
 import { appShape, type Fn } from '../model/objects.ts'
-import { runtimeRemoval } from '../model/services/runtime.ts'
 import { isStartFailure } from '../model/services/start-failure.ts'
-import { functionSettings } from '../model/settings/function-settings.ts'
-import { readSettings } from '../model/settings/setting.ts'
-import { patchedFn } from '../store/state/kinds/fns.ts'
 import { isPlannedFn } from '../store/state/kinds/secrets.ts'
 import { shareDaemons } from './image-nodes.ts'
 import { inBody, inHead, nothing } from './link/formats.ts'
@@ -23,10 +19,6 @@ import type { ClusterParts } from './parts.ts'
 
 export interface Trials {
   readonly tryStart: TryStart
-  /** Adds to the result or the failure of a web service's start what is known of its runtimes. */
-  withRuntimes<T extends Trial | undefined>(fn: Fn, start: Promise<T>): Promise<T>
-  /** For a service on the embedded runtime: a fitting version of Node, if a node has one. */
-  nodeToTry(fn: Fn): Promise<string | undefined>
   /**
    * The connected nodes that have the function's Node or daemon, this one first; undefined if it
    * needs neither. Rejects if no node has its Node.
@@ -44,7 +36,6 @@ const isTrial = is.objectOf<PeerTrial>({
   takesOnlyEvents: is.optional(is.boolean),
   status: is.optional(is.number),
   runtime: is.optional(is.text),
-  node: is.optional(is.text),
   portChoice: is.optional(is.object({ port: is.count, others: is.array(is.count) })),
   skipped: is.optional(is.text),
   isPostponed: is.optional(is.boolean),
@@ -82,7 +73,7 @@ export function openTrials(
   exec: ExecParts & { readonly tryStart: TryStart },
 ): Trials {
   const { nodeId: selfId, replicator } = cluster
-  const { versions, nodeVersions, nodesWithNode } = shareNodeVersions(cluster, exec)
+  const { nodeVersions, nodesWithNode } = shareNodeVersions(cluster, exec)
   const nodesWithDaemon = shareDaemons(cluster, exec)
   const nodesFor: Trials['nodesFor'] = async ({ nodeRange, architecture }) => {
     if (architecture !== undefined) return nodesWithDaemon(architecture)
@@ -96,63 +87,42 @@ export function openTrials(
     if ('trial' in outcome) return trialOf(outcome)
     throw new FndError(outcome.code, { detail: outcome.detail })
   }
-  const tryFunctionOnNode = async (range: string, ...args: Parameters<TryStart>) => {
-    const all = await versions()
-    const fitting = all.find(({ value }) => fitsNode(value, range))
-    if (fitting !== undefined) return trialOf(await tryAt(fitting.node, ...args))
-    // Without a fitting Node, a change leaves the function on the embedded runtime, or is refused.
-    const [app, fn, ...rest] = args
-    const embedded = { ...fn, ...patchedFn(fn, { annotations: runtimeRemoval }) }
-    return exec.tryStart(app, embedded, ...rest).catch(async error => {
-      const hasFailed = error instanceof FndError && error.code === 'init-failed'
-      throw hasFailed ? noNodeError(range, await nodeVersions()) : error
-    })
-  }
   const manifestOf = async (fn: Fn) => {
     const hash = /^bundle:(.*)/.exec(fn.image)?.[1]
     return hash === undefined ? imageServiceOf(fn) : (await replicator.ensure(hash)).manifest
-  }
-  const runtimesOf = async (fn: Fn, isBad: boolean) => {
-    if (imageServiceOf(fn) !== undefined) return { runtime: containerRuntime }
-    const { runtime = 'embedded' } = readSettings(functionSettings.service, fn.annotations)
-    const manifest = await manifestOf(fn)
-    const range = manifest?.kind === 'service' ? manifest.engines?.node : undefined
-    const others = isBad && runtime === 'embedded' ? await versions() : []
-    const version = others.find(({ value }) => fitsNode(value, range))?.value
-    return { runtime, ...(version !== undefined && { node: version }) }
-  }
-  const withRuntimes: Trials['withRuntimes'] = async (fn, start) => {
-    try {
-      const trial = await start
-      return trial && { ...trial, ...(await runtimesOf(fn, (trial.status ?? 0) >= 500)) }
-    } catch (error) {
-      if (!(error instanceof FndError)) throw error
-      const { code, detail, failure } = error
-      if (failure === undefined) throw asServiceError(error)
-      const explained = { ...failure, ...(await runtimesOf(fn, true)) }
-      throw asServiceError(new FndError(code, { detail, failure: explained }))
-    }
   }
   const tryStart: TryStart = async (app, fn, hosts, siblings) => {
     const manifest = await manifestOf(fn)
     if (manifest?.kind === 'static') return { servesHttp: true }
     if (manifest === undefined) return tryFunctionImage(app, fn)
-    const range = nodeRangeOf(fn, manifest)
-    if (range !== undefined) return tryFunctionOnNode(range, app, fn, hosts, siblings)
-    if (manifest.kind !== 'service') return exec.tryStart(app, fn, hosts, siblings)
     const spec = exec.specs.of({ app, fn })
     const [node = selfId] = (await nodesFor(spec)) ?? []
+    const start = () => tryAt(node, app, fn, hosts, siblings).then(trialOf)
+    if (manifest.kind !== 'service')
+      return node === selfId ? exec.tryStart(app, fn, hosts, siblings) : start()
     if (manifest.processes.web === undefined) return { servesHttp: false }
     // A node of an older release would start it.
-    return (
-      postponeTrial(spec) ?? withRuntimes(fn, tryAt(node, app, fn, hosts, siblings).then(trialOf))
-    )
+    return postponeTrial(spec) ?? withRuntime(fn, start())
   }
-  const nodeToTry = async (fn: Fn) => {
-    const runtimes = await runtimesOf(fn, true)
-    return 'node' in runtimes ? runtimes.node : undefined
+  return { tryStart, nodesFor, nodeVersions }
+}
+
+/** Names the runtime in the result or the failure of a web service's start. */
+export async function withRuntime<T extends Trial | undefined>(
+  fn: Fn,
+  start: Promise<T>,
+): Promise<T> {
+  const ofBundle = asksForNode(fn) ? 'node' : 'embedded'
+  const runtime = imageServiceOf(fn) === undefined ? ofBundle : containerRuntime
+  try {
+    const trial = await start
+    return trial && { ...trial, runtime }
+  } catch (error) {
+    if (!(error instanceof FndError)) throw error
+    const { code, detail, failure } = error
+    if (failure === undefined) throw asServiceError(error)
+    throw asServiceError(new FndError(code, { detail, failure: { ...failure, runtime } }))
   }
-  return { tryStart, withRuntimes, nodeToTry, nodesFor, nodeVersions }
 }
 
 /** Tells other nodes this one's version of Node, and returns the functions that ask for theirs. */
@@ -170,9 +140,9 @@ function shareNodeVersions(cluster: ClusterParts, exec: ExecParts) {
     const fitting = all.filter(({ value }) => fitsNode(value, range)).map(({ node }) => node)
     if (fitting.length > 0) return fitting
     const found = all.map(({ value }) => value)
-    throw asServiceError(noNodeError(range, found))
+    throw noNodeError(range, found, 'The code cannot run on Node')
   }
-  return { versions, nodeVersions, nodesWithNode }
+  return { nodeVersions, nodesWithNode }
 }
 
 /** Serves the trial starts of other nodes, and returns a function that runs one on any node. */

@@ -60,6 +60,7 @@ import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { commandVersionGiven, commit, version } from '../base/version.ts'
+import { withRuntime } from '../cluster/trials.ts'
 import { v1AppsApi } from '../compat/v1/apps.ts'
 import { v1NotFound } from '../compat/v1/not-found.ts'
 import { v1RoutesApi } from '../compat/v1/routes.ts'
@@ -178,8 +179,8 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     reports,
     redis: deps.redis,
     tryStart: queries.tryStart,
-    waitForStart: (query: StartQuery) =>
-      queries.withRuntimes(query.fn, deps.services.starts.waitFor(query)),
+    nodeVersions: queries.nodeVersions,
+    waitForStart: (query: StartQuery) => withRuntime(query.fn, deps.services.starts.waitFor(query)),
     takeFirstFailures: (query: FailureQuery) => deps.services.firstFailures.take(query),
     recordFailedTrial: (app: App, fn: Fn, error: FndError) =>
       deps.services.local.recordFailedTrial(app, fn, error),

@@ -115,6 +115,8 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       version,
       bundles: probe.addTo(replicator),
       output,
+      onNodeUnusable: detail =>
+        log.warn({ detail }, "the host's Node does not run in the sandbox; install one below /usr"),
       onOverlayRefused: detail =>
         log.info(
           { detail },

@@ -5,7 +5,6 @@ import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { systemClock } from '../base/time/clock.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
-import type { Trials } from '../cluster/trials.ts'
 import type { Config } from '../config/config.ts'
 import { fitsNode } from '../exec/host/host-node.ts'
 import type { NodeCatchUp } from '../gateway/node-catch-up.ts'
@@ -43,7 +42,6 @@ export interface RolloutsDeps {
   /** Not called before `start`. */
   readonly workersOf: StandbyDeps['workersOf']
   readonly commandCallOf: (fnId: string) => string | undefined
-  readonly nodeToTry: Trials['nodeToTry']
   readonly lifecycle: Pick<NodeLifecycle, 'isStopping' | 'isServing'>
 }
 

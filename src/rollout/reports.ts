@@ -37,7 +37,6 @@ const isStandbyReport = is.objectOf<StandbyReport>({
   stopsFirst: is.optional(is.boolean),
   expectsRoom: is.optional(is.boolean),
   readyCount: is.optional(is.count),
-  hasExited: is.optional(is.boolean),
   output: is.optional(is.text),
 })
 

@@ -1,10 +1,8 @@
 /** Rollouts as the API sees them: which changes get one, and how far they are. */
 
-import { ignoreOperational } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
-import { servicePolicyOf } from '../exec/specs/service-policy.ts'
 import { hasBegun, type Rollout, stopsFirst } from '../model/deploys/rollout.ts'
 import type { Fn } from '../model/objects.ts'
 import { groupOfRoute } from '../model/services/replica-groups.ts'
@@ -47,8 +45,6 @@ export function rolloutService(deps: {
   readonly groups: Pick<ReplicaGroups, 'routesWith'>
   readonly gather: GatherReports
   readonly rootErrors: RootErrors
-  /** The version of Node on which a service of the embedded runtime could be tried. */
-  readonly nodeToTry: (fn: FnRoute['fn']) => Promise<string | undefined>
 }): RolloutService {
   const { cluster, exec, balancing, ids, gather } = deps
   const { store, readBarrier } = cluster
@@ -101,29 +97,9 @@ export function rolloutService(deps: {
     async list(appId) {
       const routes = store.routes.fnsOfApp(appId)
       const gathered = await gather(appId)
-      const statuses = routes.map(async route => {
-        const status = statusOf(route, gathered)
-        if (status?.failure === undefined || !mayNeedNode(route, gathered)) return status ?? []
-        const version = await deps.nodeToTry(route.fn).catch(ignoreOperational)
-        return {
-          ...status,
-          failure: { ...status.failure, ...(version && { node_version: version }) },
-        }
-      })
-      return (await Promise.all(statuses)).flat()
+      return routes.flatMap(route => statusOf(route, gathered) ?? [])
     },
   }
-}
-
-/** Any other service has had a trial start, which would have shown that. */
-function mayNeedNode(
-  { fn, rollout }: FnRoute,
-  { reports }: Awaited<ReturnType<GatherReports>>,
-): boolean {
-  return (
-    servicePolicyOf(fn, 'trial').trial === 'none' &&
-    reports.some(one => one.fnId === fn.id && one.id === rollout?.id && one.hasExited)
-  )
 }
 
 function statusOf(

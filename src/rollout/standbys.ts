@@ -45,8 +45,6 @@ export interface StandbyReport extends NodeReport {
   readonly id: string
   /** What the instance that failed has printed. */
   readonly output?: string
-  /** The instance that failed has exited by itself, instead of being stopped. */
-  readonly hasExited?: boolean
   /** The ready instances of the new version, even while its volume takes no calls. */
   readonly readyCount?: number | undefined
 }
@@ -261,6 +259,5 @@ function failureOf({ failure, detail = '', message }: FndError): Partial<Standby
     state: 'failed',
     reason: reason.replace(/: $/, ''),
     output: failure?.output ?? detail,
-    hasExited: failure?.cause === 'exit',
   }
 }

@@ -75,7 +75,6 @@ const deploySchema = () =>
         t.Object(
           {
             status: t.Optional(t.Number({ description: 'The status of its response.' })),
-            node: optional('After a 5xx on the embedded runtime: a version of Node to try.'),
             skipped: optional('Why it had no trial start, such as a lack of memory.'),
           },
           { description: 'The start of a web service, if the request has checked it.' },
@@ -114,8 +113,8 @@ const fn = wireObject(
     try_node: t.Optional(
       t.Boolean({
         description:
-          '`check` switches the web service to Node if it fails or responds with 5xx on the ' +
-          'embedded runtime, and works better there.',
+          'Its commands need Node. If it is a new web service without a `runtime`, it gets ' +
+          '`node` if every node has a version that fits, and otherwise `embedded`.',
       }),
     ),
     secrets: t.Optional(
@@ -273,7 +272,6 @@ const trialSchema = () =>
       is_postponed: t.Optional(
         t.Boolean({ description: 'The service holds state, so deploy it with `check` instead.' }),
       ),
-      node: optional('After a 5xx on the embedded runtime: a version of Node to try.'),
     },
     { title: 'Trial', description: 'A successful trial start.' },
   )

@@ -81,17 +81,6 @@ export const namePageQuery = {
 
 export type NamePageQuery = { readonly [Name in keyof typeof namePageQuery]?: string | undefined }
 
-const startFailureFields = () => ({
-  cause: t.String(),
-  reason: t.String(),
-  output: t.String(),
-  exit_code: t.Optional(t.Number()),
-  status: t.Optional(t.Number()),
-  runtime: t.Optional(t.String()),
-  node: t.Optional(t.String()),
-  private_port: t.Optional(t.Number()),
-})
-
 export const errorSchema = () =>
   t.Object(
     {
@@ -102,10 +91,13 @@ export const errorSchema = () =>
       failure: t.Optional(
         t.Object(
           {
-            ...startFailureFields(),
-            on_node: t.Optional(
-              t.Object(startFailureFields(), { description: 'How it failed on Node afterwards.' }),
-            ),
+            cause: t.String(),
+            reason: t.String(),
+            output: t.String(),
+            exit_code: t.Optional(t.Number()),
+            status: t.Optional(t.Number()),
+            runtime: t.Optional(t.String()),
+            private_port: t.Optional(t.Number()),
           },
           { description: 'Why a web service did not start.' },
         ),

@@ -132,12 +132,6 @@ const rolloutSchema = () =>
           is_skipped: t.Optional(
             t.Boolean({ description: 'The change has failed on another member of its group.' }),
           ),
-          node_version: t.Optional(
-            t.String({
-              description:
-                'Set if a service without a trial start has exited on the embedded runtime: the version of Node that it could be tried on.',
-            }),
-          ),
         }),
       ),
     },

@@ -299,6 +299,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     announceNames: () => Promise.resolve(),
     claimUploads: () => Promise.resolve(),
     takeFirstFailures: () => Promise.resolve([]),
+    nodeVersions: async () => [],
     waitForStart: () => Promise.resolve(undefined),
     recordFailedTrial: () => undefined,
     recentTrials: new RecentTrials<RecentTrial>(),

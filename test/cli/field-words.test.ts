@@ -13,7 +13,7 @@ test.each([
   ['pass --tcp 5432; if it', 'set tcp: [5432]; if it'],
   ["deploy with --volume 'my data' --volume /srv/a", "deploy with volumes: ['my data', /srv/a]"],
   ['warning: --volume a.db creates a directory', 'warning: volumes: [a.db] creates a directory'],
-  ['pass --runtime embedded to switch back', 'set runtime: embedded to switch back'],
+  ['to switch, pass --runtime node', 'to switch, set runtime: node'],
   ['if it must be PID 1, pass --no-init', 'if it must be PID 1, set init: false'],
   ['if it expects /a/x, set --keep-prefix', 'if it expects /a/x, set keep_prefix: true'],
   ['kept as failed for its --keep-failed', 'kept as failed for its keep_failed'],

@@ -106,13 +106,14 @@ test('a service with --permission runs only on Node', async () => {
   using user = new Workspace(fnd, restricted)
   const deploy = 'deploy . --app strict --name web'
   const refusal = 'web has --permission in the script start of package.json'
-  expect(await user.fails(`${deploy} --no-check`)).toContain(refusal)
+  expect(await user.fails(`${deploy} --runtime embedded --no-check`)).toContain(refusal)
   expect(await user.fails(`${deploy} --mode function`)).toContain('a function would ignore')
   user.write({ 'package.json': JSON.stringify({ scripts: { start }, engines: { node: '1' } }) })
+  expect(await user.fails(deploy)).toContain(refusal)
   expect(await user.fails(`${deploy} --runtime node`)).toContain('it needs Node 1')
 
   user.write(restricted)
-  await user.ok(`${deploy} --runtime node`)
+  await user.ok(deploy)
   expect(await user.get('/t/strict/web/')).toBe('false')
   expect(await user.fails('fns update strict/web --runtime embedded')).toContain(refusal)
 })

@@ -58,8 +58,7 @@ test('the first start and a redeploy each run once, on the real volume', async (
   expect(startsOf('once')).toEqual(['once x', 'once xx'])
 
   user.write(installer('once', fail))
-  // Without a chosen runtime, a version that exits is also tried on Node.
-  const error = await user.fails('deploy . --app once --name web --runtime embedded')
+  const error = await user.fails('deploy . --app once --name web')
   expect(error).toMatch(/exit code 3.*half done/s)
   expect(await user.get('/t/once/web/')).toBe('xxxx')
 }, 120_000)
@@ -84,7 +83,7 @@ test.each([
   async (kind, files, flags) => {
     const app = `failed-${kind}`
     using user = new Workspace(fnd, { ...installer(app, `if (!ok) { ${fail} }`), ...files })
-    const deploy = `deploy . --app ${app} --runtime embedded${flags}`
+    const deploy = `deploy . --app ${app}${flags}`
     isDatabaseReady = false
     const error = await user.fails(deploy)
     expect(error).toMatch(/does not start: exit code 3.*half done.*the deploy is stored/s)
@@ -96,40 +95,6 @@ test.each([
   },
   120_000,
 )
-
-test('a service that needs Node gets it after its first start', async () => {
-  using user = new Workspace(fnd, installer('exits', `if (process.versions.bun) { ${fail} }`))
-  const exits = await user.run('deploy . --app exits --name web --volume data')
-  expect(exits).toMatchObject({ code: 0, stderr: expect.stringContaining('runs on Node') })
-  expect(await user.get('/t/exits/web/')).toStartWith('xx')
-
-  const respond = (status: string) =>
-    `return require('http').createServer((_, res) => res.writeHead(${status}).end()).listen(process.env.PORT)`
-  user.write(installer('errs', respond('process.versions.bun ? 500 : 200')))
-  const errs = await user.run('deploy . --app errs --name web --volume data')
-  expect(errs).toMatchObject({ code: 0, stderr: expect.stringContaining('runs on Node') })
-  expect(await user.get('/t/errs/web/')).toBe('')
-
-  user.write(installer('both', respond('500')))
-  const both = await user.run('deploy . --app both --name web --volume data')
-  expect(both).toMatchObject({ code: 0, stderr: expect.stringContaining('GET / with 500') })
-  expect(await user.ok('fns show both/web --json')).not.toContain('fnd.io/runtime')
-}, 180_000)
-
-test('a later version that needs Node gets it, and a broken one keeps its runtime', async () => {
-  using user = new Workspace(fnd, installer('later'))
-  const deploy = () => user.run('deploy . --app later --name web --volume data')
-  expect((await deploy()).code).toBe(0)
-
-  user.write(installer('later', fail))
-  expect(await deploy()).toMatchObject({ code: 1, stderr: expect.stringContaining('half done') })
-  expect(await user.ok('fns show later/web --json')).not.toContain('fnd.io/runtime')
-  expect(await user.get('/t/later/web/')).toStartWith('x')
-
-  user.write(installer('later', `if (process.versions.bun) { ${fail} }`))
-  expect(await deploy()).toMatchObject({ code: 0, stderr: expect.stringContaining('runs on Node') })
-  expect(await user.ok('fns show later/web --json')).toContain('fnd.io/runtime')
-}, 180_000)
 
 test('a client that asks for a trial start gets its failure from the deploy', async () => {
   using user = new Workspace(fnd, installer('client', fail))
@@ -179,7 +144,7 @@ test('every node of a cluster reports the first start on the home', async () => 
   using user = new Workspace(cluster.node(0), installer('far', `if (process.env.FAIL) { ${fail} }`))
   // The release command creates the volume, which then moves away from the node that is asked.
   user.write({ Procfile: 'web: node server.js\nrelease: test -z "$REFUSE"\n' })
-  const deploy = 'deploy . --app far --name web --volume data --runtime embedded --no-always-on'
+  const deploy = 'deploy . --app far --name web --volume data --no-always-on'
   await user.fails(`${deploy} --config REFUSE=1`)
   await user.ok('volumes move far/web 2')
   expect(await user.fails(`${deploy} --config FAIL=1`)).toMatch(/exit code 3.*half done/s)

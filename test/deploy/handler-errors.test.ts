@@ -37,7 +37,9 @@ describe.each([
   let url = ''
   beforeAll(async () => {
     using work = new Workspace(fnd, files)
-    ;({ url } = await work.json(`deploy ${path} --attempts 3 --retry-delay 20ms`))
+    ;({ url } = await work.json(
+      `deploy ${path} --runtime embedded --attempts 3 --retry-delay 20ms`,
+    ))
   }, 60_000)
   // An earlier test may have left an instance that is exiting, and that would fail any request.
   beforeEach(() => until(async () => (await (await fetch(url)).text()) === 'ok'), 60_000)

@@ -15,8 +15,6 @@ const serving = (answer: string) =>
   `require('http').createServer((req, res) => res.end(${answer})).listen(process.env.PORT)`
 const scripts = (all: object) => JSON.stringify({ scripts: all })
 const starts = scripts({ start: 'node server.js' })
-const runtimeName = `process.versions.bun ? 'embedded' : 'node'`
-const needsNode = `if (process.versions.bun) throw Error('no V8'); ${serving(runtimeName)}`
 
 test('--build builds first, and the deploy prints the mode and what it left out', async () => {
   using work = new Workspace(fnd, {
@@ -33,29 +31,11 @@ test('--build builds first, and the deploy prints the mode and what it left out'
   expect(await work.get(`${JSON.parse(stdout).url}/a/b`)).toBe('/a/b')
 })
 
-test('a service that needs Node is moved to it, unless a runtime is given', async () => {
-  using work = new Workspace(fnd, { 'v8/package.json': starts, 'v8/server.js': needsNode })
-  const refused = await work.fails('deploy v8 --runtime embedded')
-  expect(refused).toContain('no V8')
-  expect(refused).not.toContain('trying Node')
-  const first = await work.run('deploy v8')
-  expect(first.code, first.stderr).toBe(0)
-  expect(first.stderr).toMatch(/the service runs on Node v?\d+/)
-  expect(await work.get('/t/v8/v8')).toBe('node')
-  const second = await work.run('deploy v8')
-  expect(second.code, second.stderr).toBe(0)
-  expect(second.stderr).not.toContain('trying Node')
-})
-
-test('a service that responds with 500 is tried on Node, or gets a warning', async () => {
-  const failing = (when: string) => serving(`(res.statusCode = ${when} ? 500 : 200, 'ok')`)
+test('a service that responds with 500 gets a warning', async () => {
   using work = new Workspace(fnd, {
-    'odd/a.js': failing('process.versions.bun'),
+    'odd/a.js': serving(`(res.statusCode = 500, 'ok')`),
     'odd/Procfile': 'web: node a.js',
   })
-  await work.ok('deploy odd')
-  expect(await work.get('/t/odd/odd')).toBe('ok')
-  work.write({ 'odd/a.js': failing('true') })
   const { code, stderr } = await work.run('deploy odd')
   expect(code, stderr).toBe(0)
   expect(stderr).toContain('warning: the service responded to GET / with 500')
@@ -69,7 +49,7 @@ test("a failure shows the service's output and a hint for its cause", async () =
     'gone/Procfile': 'web: no-such-server',
   })
   const key = await work.fails('deploy key')
-  expect(key).toMatch(/nothing was changed: exit code 1\n.*ENOENT.*on Node either/s)
+  expect(key).toMatch(/nothing was changed: exit code 1\n.*ENOENT/s)
   expect(key).toEndWith('hint: jwt.key was left out: add it with --include jwt.key\n')
   expect(await work.fails('deploy gone')).toMatch(/exit code 127\n.*no-such-server.*hint: install/s)
   expect(await work.get('/t/key/key')).toBe('404')
@@ -83,7 +63,7 @@ test('a project deploys, compares and exports services', async () => {
     'shop/web/config/app.yaml': 'data: 1',
     'shop/v8/func.yaml': 'name: v8',
     'shop/v8/package.json': starts,
-    'shop/v8/server.js': needsNode,
+    'shop/v8/server.js': serving(`process.versions.bun ? 'embedded' : 'node'`),
   })
   await work.ok('deploy shop')
   expect(await work.get('/t/shop/web/a')).toBe('/aconfig,server.js')

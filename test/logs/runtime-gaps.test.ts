@@ -104,7 +104,7 @@ test('calls, failed starts and services point to Node, unless they run there', a
   await user.ok('deploy call.js --app gaps')
   await user.fails('call gaps/call')
   await user.fails('deploy start.js --app gaps')
-  await user.ok('deploy web --app gaps')
+  await user.ok('deploy web --app gaps --runtime embedded')
   await user.ok('call gaps/web')
   const hints = async () =>
     (await user.ok('logs gaps')).split('\n').filter(one => one.includes(certain))

@@ -43,23 +43,23 @@ test('code that needs Bun is refused for Node, on every route', async () => {
   expect(await runtimeOf(user, 'bun/b')).toBe('node')
 })
 
-test('a script that runs once for each call warns that it ignores the setting', async () => {
+test('a script that runs once for each call cannot have the setting', async () => {
   using user = new InProcessWorkspace(fnd, { 'once.js': 'console.log(1)' })
-  const { stderr } = await user.run('deploy once.js --format default --runtime node')
-  expect(stderr).toContain('runtime has no effect: it does not apply to the format default')
+  expect(await user.fails('deploy once.js --format default --runtime node')).toContain(
+    'once cannot have the runtime node, because it does not apply to the format default',
+  )
 })
 
-test('without a fitting Node, a function stays where it ran', async () => {
+test('without a fitting Node, the change fails, and a function stays where it ran', async () => {
   const engines = (node: string) => ({ 'package.json': JSON.stringify({ engines: { node } }) })
   using user = new InProcessWorkspace(fnd, { 'a.ts': names, ...engines('>=999') })
-  const warning = /a runs on the embedded runtime, because it needs Node >=999 on .*found: \d/
-  for (const line of ['deploy a.ts --app unfit', 'fns update unfit/a']) {
-    expect(await user.run(`${line} --runtime node`)).toMatchObject({
-      code: 0,
-      stderr: expect.stringMatching(warning),
-    })
-    expect(await runtimeOf(user, 'unfit/a')).toBe('embedded')
-  }
+  const refusal = /a cannot run on Node: it needs Node >=999 on .*found: \d/
+  const deploy = 'deploy a.ts --app unfit'
+  expect(await user.fails(`${deploy} --runtime node`)).toMatch(refusal)
+  await user.ok(deploy)
+  for (const line of [`${deploy} --no-check`, 'fns update unfit/a'])
+    expect(await user.fails(`${line} --runtime node`)).toMatch(refusal)
+  expect(await runtimeOf(user, 'unfit/a')).toBe('embedded')
 
   user.write(engines('18 - 998 || 1000'))
   await user.ok('deploy a.ts --app unfit --runtime node')

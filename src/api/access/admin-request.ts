@@ -66,11 +66,11 @@ export interface AdminRequestDeps extends Owners, Stored {
 
 /** The rules for changes. The methods throw `FndError` to refuse a change. */
 export interface Rules {
-  /** Applies the settings that the server derives from the resulting state and from its nodes. */
-  complete(command: Command, all: readonly Transition[]): Promise<[Command, Notice[]]>
+  /** Applies the settings that the server derives from the resulting state. */
+  complete(command: Command, all: readonly Transition[]): Command
   checkLimits(all: readonly Transition[]): void
-  /** `review` includes this check of what the nodes must open or close for the change. */
-  checkPorts(all: readonly Transition[], author: Pick<AdminRequest, 'sees'>): Promise<void>
+  /** `review` includes this check of what the nodes must open, close or have for the change. */
+  checkNodes(all: readonly Transition[], author: Pick<AdminRequest, 'sees'>): Promise<void>
   /** Returns the notices for the change's author, and the steps that must be added to it. */
   review(
     all: readonly Transition[],
@@ -175,13 +175,13 @@ export class AdminRequest {
 
   /**
    * Rejects with `FndError` unless the change's new ports are free and permitted, and the nodes can
-   * enforce its networks.
+   * enforce its networks and have its Node.
    */
-  async checkPorts(command: Command): Promise<void> {
+  async checkNodes(command: Command): Promise<void> {
     const all = transitionsOf(this.#deps, command)
     const what = all.map(whyPortNeedsAdmin).find(Boolean)
     if (what !== undefined) this.requireRole('admin', what)
-    await this.#deps.rules.checkPorts(all, this)
+    await this.#deps.rules.checkNodes(all, this)
   }
 
   /** Rejects with `FndError` if `propose` would refuse the change. */
@@ -245,7 +245,7 @@ export class AdminRequest {
   async propose(asked: Command, later: readonly ObjectCommand[] = []): Promise<Outcome> {
     const { state, rules } = this.#deps
     const ageMs = this.deployAgeMs()
-    const [given, completions] = await rules.complete(asked, this.#permitted(asked))
+    const given = rules.complete(asked, this.#permitted(asked))
     const transitions = this.#permitted(given)
     const [notices, added] = await rules.review(transitions, this)
     const restarts = this.#checkRestarts(transitions)
@@ -274,7 +274,7 @@ export class AdminRequest {
     if (!outcome.ok) return outcome
     const overlaps = stepsIn(command).flatMap(step => overlapWarnings(state, step, ageMs))
     const isLasting = ({ message }: Notice) => lasting.some(one => one.message === message)
-    this.#notices.push(...completions, ...notices.filter(isLasting), ...restarts, ...overlaps)
+    this.#notices.push(...notices.filter(isLasting), ...restarts, ...overlaps)
     // The outcome of a batch has no object, but the caller expects the function that it updated.
     if (added.length === 0 || !('id' in given)) return outcome
     return { ok: true, object: state.fn(String(given.id)) ?? null }

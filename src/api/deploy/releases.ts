@@ -165,7 +165,7 @@ export function releasesApi(
   const release = async (request: Request, input: ProjectInput): Promise<Response> => {
     const deploy = { request, app: input.name, id: deployIdOf(request) }
     const own = withAdminRequest(deps, request)
-    const draft = await draftPlan(own, input)
+    const { draft } = await draftPlan(own, input)
     // A deploy that would be refused must not migrate anything.
     checkPlan(own, draft)
     const names = (input.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)

@@ -164,7 +164,7 @@ function deployToWire(deps: Deps, deployed: Deployed): WireDeploy {
   const hasWeb = takesRequests(deps, fn) && (!hasPrivatePorts(fn) || trigger !== undefined)
   const formerSource = formerSources.get(triggerId)
   const isWidened = formerSource?.endsWith('/*') === false && trigger?.source.endsWith('/*')
-  const { status, node, skipped } = start ?? {}
+  const { status, skipped } = start ?? {}
   return {
     app: appToWire(app),
     fn: fnToWire(fn, base),
@@ -174,6 +174,6 @@ function deployToWire(deps: Deps, deployed: Deployed): WireDeploy {
     ...(hasWeb ? {} : { has_web: false }),
     ...(tcp && { tcp }),
     ...(isWidened && versions.length > 1 ? { widened_from: formerSource } : {}),
-    ...(service && start && { start: { status, node, skipped } }),
+    ...(service && start && { start: { status, skipped } }),
   }
 }

@@ -12,7 +12,7 @@ import { allowedHostOf, allowHostSetting } from '../../model/network/host-access
 import { allowedPortsSetting, publishSetting } from '../../model/network/published-ports.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
-import { needsNodeMarker, runtimeSetting } from '../../model/services/runtime.ts'
+import { needsNodeMarker } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { sharedPortMarker, tcpOnlySetting } from '../../model/services/visitors.ts'
 import {
@@ -110,13 +110,11 @@ function keyDifferences(old: Annotations = {}, wanted: Annotations = {}): string
 export function withRemovals<T extends Maps>(input: T, old: Stored): T {
   const blanks = (keys: string[]) => Object.fromEntries(keys.map(key => [key, '']))
   const keys = Object.keys(old.annotations ?? {})
-  const isChosenByDeploy = (key: string) =>
-    key === runtimeSetting && old.annotations?.[key] === '"node"' && keys.includes(needsNodeMarker)
   return {
     ...input,
     config: { ...blanks(Object.keys(old.config ?? {})), ...input.config },
     annotations: {
-      ...blanks(keys.filter(key => isPrunable(key) && !isChosenByDeploy(key))),
+      ...blanks(keys.filter(isPrunable)),
       ...input.annotations,
     },
   }

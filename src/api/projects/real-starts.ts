@@ -3,7 +3,7 @@
  * Its deploy is stored first, and then checks the real start in the same way.
  */
 
-import { FndError, ignoreOperational } from '../../base/errors.ts'
+import { FndError } from '../../base/errors.ts'
 import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { commandsSetting } from '../../model/images/service.ts'
 import type { FnInput } from '../../model/inputs.ts'
@@ -11,7 +11,6 @@ import { opensAnyPort } from '../../model/network/private-ports.ts'
 import type { Fn } from '../../model/objects.ts'
 import { dependenciesOf, serverGraphOf } from '../../model/services/order.ts'
 import { replicaGroupOf } from '../../model/services/replica-groups.ts'
-import { needsNodeMarker, onNodeAnnotations, runtimeSetting } from '../../model/services/runtime.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { lacksHttpPort } from '../../model/services/visitors.ts'
 import {
@@ -21,7 +20,6 @@ import {
 } from '../../model/volumes/volume-settings.ts'
 import { notice } from '../../model/warnings/notices.ts'
 import type { DownMembers } from '../../rollout/groups/replica-groups.ts'
-import type { RolloutService } from '../../rollout/service.ts'
 import type { FailureQuery, FirstFailure } from '../../uptime/first-failures.ts'
 import type { StartQuery, StartResult } from '../../uptime/start-results.ts'
 import { databaseNotice } from '../../volumes/outside/databases.ts'
@@ -35,14 +33,12 @@ import { firstFailureNotice } from './first-failure.ts'
 import type { MemberDeps } from './members.ts'
 import { blameFn, type Plan } from './plan.ts'
 import { type StackMember, settleStack } from './settle.ts'
-import { type TriedProject, triedService } from './trial-starts.ts'
-import { type Attempt, attemptOf, type StartMethod, tryService } from './try-service.ts'
+import type { TriedProject } from './trial-starts.ts'
 
 export interface RealStartDeps extends EnvironmentDeps, MemberDeps {
   /** Undefined if no start is to be awaited. Rejects with `FndError` if the start fails. */
   readonly waitForStart: (query: StartQuery) => Promise<StartResult | undefined>
   readonly takeFirstFailures: (query: FailureQuery) => Promise<FirstFailure[]>
-  readonly rollouts: Pick<RolloutService, 'waitFor' | 'list'>
 }
 
 type Deps = WithAdminRequest<AdminDeps & RealStartDeps>
@@ -73,10 +69,8 @@ export async function checkRealStarts(
     const { name } = given
     const { asFunction } = trials.get(name) ?? {}
     const scope = scopeOf(plan, fn, trials.get(name))
-    const service = triedService(input, given)
     try {
-      const method = realStartOf(deps, { ...timing, sinceMs, fn, scope }, service.mayUseNode)
-      const { result } = await tryService(deps.adminRequest, service, method)
+      const result = await deps.waitForStart({ ...timing, sinceMs, fn, scope })
       // An unchanged service may have started long ago, when its siblings were still down.
       const isStale = scope !== 'repair' && !trials.has(name)
       if (result !== undefined)
@@ -164,54 +158,6 @@ function scopeOf(plan: Plan, fn: Fn, trial: ImageMode | undefined): StartQuery['
   // An earlier step may have stored the service unchecked, and only a start shows whether it needs
   // a trigger.
   return lacksHttpPort(fn) || plan.mainTriggerIds.has(fn.id) ? 'start' : 'rollout'
-}
-
-/** Each change of the runtime is stored, and starts the service again on the same files. */
-function realStartOf(deps: Deps, query: StartQuery, mayUseNode: boolean): StartMethod<StartResult> {
-  const { fn } = query
-  const start = async (own: StartQuery): Promise<Attempt<StartResult>> => {
-    const attempt = await attemptOf(deps.waitForStart(own))
-    if (attempt.error) return attempt
-    // The server waits for a rollout only if its failure may call for a start on Node. Otherwise
-    // only the client needs the result, and follows the rollout itself.
-    if (attempt.result === undefined)
-      return mayUseNode && query.scope !== 'repair' ? waitForRollout(deps, own) : attempt
-    // A service that responds is restarted on Node only if it is new, so nobody depends on it.
-    return deps.state.currentVersion(fn).number === 1 ? attempt : { result: attempt.result }
-  }
-  return {
-    start: () => start(query),
-    async startOnNode({ result }) {
-      const sinceMs = performance.now()
-      await updateFn(deps, fn, { annotations: onNodeAnnotations })
-      // If the first start is running, a rollout replaces it. The scope `rollout` waits for that,
-      // because the HTTP status of the second start is needed.
-      return start({ ...query, sinceMs, scope: result ? 'rollout' : 'start' })
-    },
-    restoreRuntime() {
-      const runtime: unknown = JSON.parse(fn.annotations[runtimeSetting] ?? '""')
-      return updateFn(deps, fn, {
-        annotations: { [runtimeSetting]: runtime, [needsNodeMarker]: '' },
-      })
-    },
-  }
-}
-
-/** A version that replaces a working one first starts in its rollout. */
-async function waitForRollout(
-  { state, rollouts }: Deps,
-  { fn, signal }: StartQuery,
-): Promise<Attempt<never>> {
-  const rollout = state.rollout(fn.id)
-  if (rollout === undefined) return {}
-  // The loss of the leader fails no deploy: the client goes on following the rollout.
-  const end = await rollouts.waitFor([fn.id], signal).catch(ignoreOperational)
-  if (end !== 'failed') return {}
-  // A rollout with another id belongs to a later change, so its failure does not count.
-  const own = (await rollouts.list(fn.appId)).find(
-    one => one.fn_id === fn.id && one.id === rollout.id,
-  )
-  return own?.failure ? { hasFailedRollout: true, node: own.failure.node_version } : {}
 }
 
 async function turnIntoFunction(

@@ -6,9 +6,10 @@
 
 import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { holdConnection } from '../../http/server/request.ts'
+import type { Fn } from '../../model/objects.ts'
 import { dependenciesOf } from '../../model/services/order.ts'
 import { functionMemoryMbMax } from '../../model/settings/sections/instance.ts'
-import { notice } from '../../model/warnings/notices.ts'
+import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { AnnounceNames } from '../../network/announce.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ClaimUploads } from '../../volumes/uploads/claims.ts'
@@ -30,10 +31,11 @@ import { type CommitDeps, commitProject } from './commit.ts'
 import { checkClient, withUnknownSettings } from './older-clients.ts'
 import { invalid, Plan } from './plan.ts'
 import { checkRequired, warnOfRequired } from './required.ts'
+import { type RuntimeDeps, withRuntimes } from './runtimes.ts'
 import { runTrialStarts } from './trial-starts.ts'
 import { plannedMountsOf } from './volumes.ts'
 
-export type ProjectsApiDeps = CommitDeps & ModeDeps
+export type ProjectsApiDeps = CommitDeps & ModeDeps & RuntimeDeps
 
 type Deps = WithAdminRequest<ProjectsApiDeps>
 
@@ -48,15 +50,15 @@ export function projectsApi(
     'POST /fnd/v1/projects': async ({ body, request }) => {
       const deps = withAdminRequest(shared, request)
       if (!body.dry_run) await waitForOtherDeploy(deps, request, body.name)
-      const draft = await draftPlan(deps, body)
+      const { draft, choices } = await draftPlan(deps, body)
       // The rules do not run in a dry run, which precedes a deploy of several requests. Checking
       // aliases here refuses such a deploy before its first step.
       checkAliases(draft.fns)
       const kept = pruneOnlyChanges(deps, draft)
       if (body.check_required) checkRequired(deps, draft)
-      // A port that is taken must fail the deploy before its first step or trial start.
+      // A taken port or a missing Node must fail the deploy before its first step or trial start.
       if (body.check_required || !body.dry_run)
-        await deps.adminRequest.checkPorts({ type: 'batch', commands: draft.commands })
+        await deps.adminRequest.checkNodes({ type: 'batch', commands: draft.commands })
       if (body.dry_run) {
         announceRestarts(deps, draft)
         return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
@@ -83,6 +85,7 @@ export function projectsApi(
         await shared.snapshotBeforeJobs(deps, body.name, one => deps.adminRequest.addNotice(one))
       }
       const { changes, functions, error } = await commitProject(deps, tried, draft.newIds)
+      for (const choice of choices) deps.adminRequest.addNotice(choice)
       if (error !== undefined) return storedFailure(request, error)
       // Enabling Redis changed the app before the trial starts, so only the draft lists that.
       const ofApp = (draft.redis === 'enable' ? draft.changes : changes).filter(isAppChange)
@@ -107,8 +110,14 @@ export function storedFailure(request: Request, error: FndError): JsonResponse<n
   return errorResponseTo(request, error) as JsonResponse<never>
 }
 
+interface Draft {
+  readonly draft: Plan
+  /** The runtimes that the plan has chosen, to be reported once it is stored. */
+  readonly choices: readonly Notice[]
+}
+
 /** Plans after fetching the latest state and the manifests, which decide defaults and paths. */
-export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> {
+export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Draft> {
   checkClient(input, deps.adminRequest.parts.request)
   await deps.readBarrier.linearize()
   await fetchBundles(deps, input.functions)
@@ -119,18 +128,26 @@ export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Plan> 
       ? { ...withOwnCommand(fn), is_app: true, detect: false }
       : fn,
   )
-  const plan = new Plan(deps, completeForOlderClient(deps, { ...input, functions }))
-  checkOrder(deps, plan)
+  const findStored = (name: string) => findFn(deps, input.name, name)
+  const completed = completeForOlderClient(deps, { ...input, functions }, findStored)
+  const [whole, choices] = await withRuntimes(deps, completed, findStored)
+  const draft = new Plan(deps, whole)
+  checkOrder(deps, draft)
   markRequest(deps, input.name)
-  return plan
+  return { draft, choices }
 }
 
-function completeForOlderClient({ state, adminRequest }: Deps, input: ProjectInput): ProjectInput {
-  const findStored = (name: string) => {
-    const first = { after: '', limit: 1 }
-    const [app] = state.apps({ name: input.name }, first)
-    return app && state.fns({ appId: app.id, name }, first)[0]
-  }
+function findFn({ state }: Deps, appName: string, name: string): Fn | undefined {
+  const first = { after: '', limit: 1 }
+  const [app] = state.apps({ name: appName }, first)
+  return app && state.fns({ appId: app.id, name }, first)[0]
+}
+
+function completeForOlderClient(
+  { adminRequest }: Deps,
+  input: ProjectInput,
+  findStored: (name: string) => Fn | undefined,
+): ProjectInput {
   const kept = new Set<string>()
   const completed = withUnknownSettings(input, findStored, name => kept.add(name))
   const message =

@@ -3,21 +3,17 @@ import { FndError } from '../../base/errors.ts'
 import type { TryStart } from '../../exec/instances/trial.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import type { Fn } from '../../model/objects.ts'
-import { onNodeAnnotations } from '../../model/services/runtime.ts'
-import { patchedFn } from '../../store/state/kinds/fns.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import { detectMode, type ImageMode, type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
-import { fnPatch } from '../objects/validate.ts'
 import { checkStartCommand } from '../rules/starts.ts'
 import { blameFn, type Plan } from './plan.ts'
-import { attemptOf, type TriedService, tryService } from './try-service.ts'
 
 type Deps = WithAdminRequest<AdminDeps & ModeDeps>
 
 export interface TriedProject {
-  /** The request, with the modes of images and the runtimes that the trial starts have found. */
+  /** The request, with the modes of images that the trial starts have found. */
   readonly input: ProjectInput
   /** By the name of the function. */
   readonly trials: ReadonlyMap<string, ImageMode>
@@ -71,27 +67,7 @@ export async function runTrialStart(
     const trial = await detectMode({ ...deps, tryStart }, { app, fn, input: given })
     return { trial, found: trial.isService ? { ...withOwnCommand(given), is_app: true } : given }
   }
-  const onNode = { annotations: onNodeAnnotations }
-  const { result, isOnNode } = await tryService(
-    deps.adminRequest,
-    triedService(plan.input, given),
-    {
-      start: () => attemptOf(tryStart(app, fn)),
-      startOnNode: () => attemptOf(tryStart(app, patchedFn(fn, fnPatch(onNode, fn)))),
-    },
-  )
-  const annotations = { ...given.annotations, ...onNodeAnnotations }
-  return {
-    trial: result ?? { servesHttp: false },
-    found: isOnNode ? { ...given, annotations } : given,
-  }
-}
-
-export function triedService({ is_single }: ProjectInput, fn: ProjectFn): TriedService {
-  return {
-    subject: is_single ? 'the service' : `service ${fn.name}`,
-    mayUseNode: fn.try_node === true,
-  }
+  return { trial: await tryStart(app, fn), found: given }
 }
 
 function hasKnownMode(fn: Fn): boolean {

@@ -17,7 +17,7 @@ import {
   unknownImageVolumes,
   withVolumeLayouts,
 } from './named-volumes.ts'
-import { runsOnNode, withAvailableRuntimes } from './node-runtime.ts'
+import { checkNodeVersions, runsOnNode } from './node-runtime.ts'
 import { declaredOrder, runsOneCommand } from './order.ts'
 import { honoursPermissionFlag } from './permission-flag.ts'
 import { reachablePrimary } from './primary-check.ts'
@@ -79,10 +79,10 @@ export function rulesWith(
 ): Rules {
   const restartsOf: Rules['restartsOf'] = all => all.flatMap(one => databaseRestarts(one, facts))
   return {
-    complete: (command, all) =>
-      withAvailableRuntimes(withVolumeLayouts(command, all, facts), all, facts),
+    complete: (command, all) => withVolumeLayouts(command, all, facts),
     checkLimits: all => void limits.flatMap(rule => all.flatMap(one => rule(one, facts))),
-    async checkPorts(all, author) {
+    async checkNodes(all, author) {
+      await checkNodeVersions(all, facts)
       await checkPortClaims(all, ports, author)
       if (survey) await checkSeparation(all, survey)
     },
@@ -95,6 +95,7 @@ export function rulesWith(
       const own = { ...facts, undoesDeploy: author.deployMark?.undoes !== undefined }
       for (const rule of rules) for (const one of all) notices.push(...rule(one, own))
       for (const one of all) notices.push(...allowedApps(one, facts, author))
+      await checkNodeVersions(all, own)
       await checkPortClaims(all, ports, author)
       if (survey) await checkSeparation(all, survey)
       const fns = all.flatMap(one => one.fns)

@@ -1,68 +1,49 @@
-/** Keeps a function from being switched to a Node on which it cannot run. */
+/** Refuses a change that asks for Node, if the code or the nodes cannot honour that. */
 
 import { FndError } from '../../base/errors.ts'
-import { fitsNode, missingNodeText, noNodeError } from '../../exec/host/host-node.ts'
-import { asksForNode, nodeRangeOf } from '../../model/manifests/on-node.ts'
-import { runtimeRemoval } from '../../model/services/runtime.ts'
-import { type Notice, notice } from '../../model/warnings/notices.ts'
-import { type Command, mapSteps } from '../../store/state/commands.ts'
-import { patchedFn } from '../../store/state/kinds/fns.ts'
+import { fitsNode, noNodeError } from '../../exec/host/host-node.ts'
+import { asksForNode, nodeRangeOf, whyNotOnNode } from '../../model/manifests/on-node.ts'
+import { restoringSetting } from '../../model/settings/settings.ts'
 import type { FnState, Transition } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'
-import { type Facts, forWrittenFns, isRollback, isWritten, type Rule } from './rule.ts'
+import { type Facts, isRollback, isWritten, type Rule, type WrittenFn } from './rule.ts'
+
+/** A function on which the setting has no effect can still be changed in other ways. */
+export const runsOnNode: Rule = (transition, facts) =>
+  judgedFnsOf(transition, facts).flatMap(({ before, after }) => {
+    const manifest = manifestOf(facts, after.wanted)
+    if (manifest?.kind !== 'module' || !asksForNode(after.wanted)) return []
+    const reason = whyNotOnNode(manifest)
+    const isAsBefore = before?.wanted.image === after.wanted.image && asksForNode(before.wanted)
+    if (reason === undefined || isAsBefore) return []
+    const lacks = manifest.node?.lacks
+    const message = lacks
+      ? `${after.fn.name} cannot run on Node, which lacks ${lacks}; ` +
+        "use Node's APIs there, or pass --runtime embedded"
+      : `${after.fn.name} cannot have the runtime node, because ${reason}`
+    throw new FndError('invalid-field', { field: 'annotations', message })
+  })
+
+/** Rejects with `FndError` if no node has the Node that a function or a service asks for. */
+export async function checkNodeVersions(all: readonly Transition[], facts: Facts): Promise<void> {
+  let versions: (string | undefined)[] | undefined
+  for (const change of all.flatMap(one => judgedFnsOf(one, facts))) {
+    const [before, range] = [rangeOf(facts, change.before), rangeOf(facts, change.after)]
+    // Other settings can still be changed while its Node is missing.
+    const isAffected = range !== before || change.steps.some(({ type }) => type === 'fn.deploy')
+    if (range === undefined || !isAffected) continue
+    versions ??= await facts.nodeVersions()
+    if (versions.some(version => fitsNode(version, range))) continue
+    throw noNodeError(range, versions, `${change.after.fn.name} cannot run on Node`)
+  }
+}
+
+/** A rollback and the restore of a backup bring back what was there, also while Node is missing. */
+function judgedFnsOf({ after, fns }: Transition, { undoesDeploy }: Facts): WrittenFn[] {
+  if (after === undefined || undoesDeploy || restoringSetting in after.app.annotations) return []
+  return fns.filter(isWritten).filter(change => !isRollback(change))
+}
 
 function rangeOf(facts: Facts, state: FnState | undefined): string | undefined {
   return state && nodeRangeOf(state.wanted, manifestOf(facts, state.wanted))
-}
-
-/** A function that has the setting without effect, as under 0.8.0, may keep both. */
-export const runsOnNode: Rule = forWrittenFns((change, facts) => {
-  const { before, after } = change
-  const manifest = manifestOf(facts, after.wanted)
-  const lacks = manifest?.kind === 'module' ? manifest.node?.lacks : undefined
-  if (lacks === undefined || !asksForNode(after.wanted) || isRollback(change)) return []
-  if (before && asksForNode(before.wanted) && rangeOf(facts, before) === undefined) return []
-  const message =
-    `${after.fn.name} cannot run on Node, which lacks ${lacks}; ` +
-    "use Node's APIs there, or pass --runtime embedded"
-  throw new FndError('invalid-field', { field: 'annotations', message })
-})
-
-/**
- * Removes the setting from the functions for which no node has a fitting Node, with a warning.
- * Releases up to 0.8.0 accepted such a change, so it is refused only for a function that already
- * runs on Node. Rejects with `FndError`.
- */
-export async function withAvailableRuntimes(
-  command: Command,
-  all: readonly Transition[],
-  facts: Facts,
-): Promise<[Command, Notice[]]> {
-  const ids = new Set<string>()
-  const notices: Notice[] = []
-  let versions: (string | undefined)[] | undefined
-  for (const change of all.flatMap(one => one.fns).filter(isWritten)) {
-    const [before, range] = [rangeOf(facts, change.before), rangeOf(facts, change.after)]
-    // Other settings of a function can still be changed while its Node is missing.
-    const isAffected = range !== before || change.steps.some(({ type }) => type === 'fn.deploy')
-    if (range === undefined || !isAffected || isRollback(change)) continue
-    versions ??= await facts.nodeVersions()
-    if (versions.some(version => fitsNode(version, range))) continue
-    if (before !== undefined) throw noNodeError(range, versions)
-    const { id, name } = change.after.fn
-    ids.add(id)
-    const message =
-      `warning: ${name} runs on the embedded runtime, because ` +
-      `${missingNodeText(range, versions)}; install it, and pass --runtime node again`
-    notices.push(notice('runtime-kept', message))
-  }
-  if (ids.size === 0) return [command, []]
-  const changed = mapSteps(command, step => {
-    if (step.type === 'fn.create' && ids.has(step.fn.id))
-      return { ...step, fn: patchedFn(step.fn, { annotations: runtimeRemoval }) }
-    if ((step.type !== 'fn.update' && step.type !== 'fn.deploy') || !ids.has(step.id)) return step
-    const annotations = { ...step.patch.annotations, ...runtimeRemoval }
-    return { ...step, patch: { ...step.patch, annotations } }
-  })
-  return [changed, notices]
 }

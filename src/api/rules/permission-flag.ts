@@ -1,7 +1,7 @@
 /** Refuses code that asks for Node's permission model, but would run on the embedded runtime. */
 
 import { FndError } from '../../base/errors.ts'
-import { asksForNode, nodeRangeOf } from '../../model/manifests/on-node.ts'
+import { nodeRangeOf } from '../../model/manifests/on-node.ts'
 import { hasPermissionFlag, passesPermissionFlag } from '../../model/services/permission-flag.ts'
 import type { AppState, FnState } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'
@@ -33,12 +33,11 @@ function findIgnoredFlag(
   const { wanted } = state
   const manifest = manifestOf(facts, wanted)
   if (manifest?.kind !== 'service' && manifest?.kind !== 'module') return undefined
-  const isService = manifest.kind === 'service'
-  if (isService ? asksForNode(wanted) : nodeRangeOf(wanted, manifest)) return undefined
+  if (nodeRangeOf(wanted, manifest) !== undefined) return undefined
   const options =
     effectiveValueOf(app, wanted.id, 'NODE_OPTIONS', facts) ?? manifest.env?.NODE_OPTIONS
   if (hasPermissionFlag(options ?? '')) return 'NODE_OPTIONS'
-  if (!isService) return undefined
+  if (manifest.kind !== 'service') return undefined
   // The command line of a release does not look for the flag.
   const [type] =
     Object.entries(manifest.processes).find(([, one]) => passesPermissionFlag(one)) ?? []

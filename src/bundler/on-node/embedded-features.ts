@@ -50,7 +50,7 @@ function staticSpecifiersOf(statements: Program['body'], code: string): string[]
   return statements
     .flatMap(one => {
       if ('source' in one && one.source) return String(one.source.value)
-      const required = /^(?:(?:const|let|var) [^;?|&(]*)?require\("([^"]+)"\)/
+      const required = /^(?:(?:const|let|var) [^;?|&(]*(?:new \()?)?require\("([^"]+)"\)/
       // The compiler adds this import for decorators.
       return required.exec(code.slice(one.start, one.end))?.[1] ?? []
     })

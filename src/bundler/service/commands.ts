@@ -49,9 +49,11 @@ function packageScriptsOf(dir: string, place: string, words: readonly string[]):
     .map(([name, text]) => ({ place: `the script ${name} of ${place}`, text: String(text) }))
 }
 
+/** Includes the start script that npm implies. */
 function scriptsOf(dir: string): object {
   try {
-    return Object(manifestOf(dir).scripts)
+    const ofNpm = statOf(join(dir, 'server.js'))?.isFile() && { start: 'node server.js' }
+    return { ...ofNpm, ...Object(manifestOf(dir).scripts) }
   } catch (error) {
     // An invalid package.json, such as a template, has no script that could run.
     if (error instanceof CliError) return {}

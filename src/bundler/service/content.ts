@@ -15,6 +15,7 @@ import { statOf } from '../trace/references.ts'
 import { trace } from '../trace/trace.ts'
 import { ignoredDatabaseWarnings } from './databases.ts'
 import type { ProjectFacts, ServiceMode } from './mode.ts'
+import { findNodeUse } from './node-use.ts'
 import { findPermissionFlag } from './permission.ts'
 import { unreadWarnings } from './unread.ts'
 
@@ -38,7 +39,8 @@ export function bundleService(
   const { node } = Object(json.engines)
   const commands = { ...processes, ...(mode.start !== undefined && { web: mode.start }) }
   const env = { ...npmVariables(json), ...rubyEnv(dir, Object.values(commands)), ...mode.env }
-  const permissionFlagIn = findPermissionFlag(realpathSync(dir), commands, ownPackagesIn(files))
+  const [realDir, ownPackages] = [realpathSync(dir), ownPackagesIn(files)]
+  const permissionFlagIn = findPermissionFlag(realDir, commands, ownPackages)
   const manifest: ServiceManifest = {
     version: 1,
     kind: 'service',
@@ -63,7 +65,8 @@ export function bundleService(
   const omitted = leftOut.map(one => one.path)
   const inputDir = resolve(dir)
   const schedules = declaredSchedules({ dir: inputDir })
-  return { manifest, files, links, dirs, omitted, inputs: [], inputDir, schedules, notes }
+  const content = { manifest, files, links, dirs, omitted, inputs: [], inputDir, schedules, notes }
+  return { ...content, nodeUse: findNodeUse(realDir, commands, ownPackages) }
 }
 
 function ownPackagesIn(files: readonly BundleFile[]): string[] {

@@ -2,7 +2,7 @@
 
 import { statSync } from 'node:fs'
 import { FndError } from '../../base/errors.ts'
-import { rangeConjunction } from '../../model/manifests/on-node.ts'
+import { anyNode, rangeConjunction } from '../../model/manifests/on-node.ts'
 
 export interface NodeInstall {
   /** The executable itself, not a version manager's wrapper. */
@@ -15,16 +15,22 @@ const recheckMs = 10_000
 const runMsMax = 10_000
 
 /** `range` is the project's `engines.node`. `version` is undefined on a host without Node. */
-export function fitsNode(version: string | undefined, range = '*'): boolean {
+export function fitsNode(version: string | undefined, range = anyNode): boolean {
   const release = version?.replace(/-.*/, '')
   if (release === undefined) return false
   return range.split(rangeConjunction).every(one => Bun.semver.satisfies(release, one))
 }
 
 export class HostNode {
+  readonly #isUsable: (node: NodeInstall) => Promise<boolean>
   #known: { readonly stamp: string; readonly found: Promise<NodeInstall | undefined> } | undefined
   #version: string | undefined
   #checkedMs = Number.NEGATIVE_INFINITY
+
+  /** A Node that instances cannot use counts as none. */
+  constructor(isUsable: (node: NodeInstall) => Promise<boolean>) {
+    this.#isUsable = isUsable
+  }
 
   /** Looks at the server's PATH each time, and runs the command only if it has changed. */
   async find(): Promise<NodeInstall | undefined> {
@@ -32,7 +38,7 @@ export class HostNode {
     const stamp = command
       ? `${command} ${statSync(command, { throwIfNoEntry: false })?.ctimeMs}`
       : ''
-    if (this.#known?.stamp !== stamp) this.#known = { stamp, found: describe(command) }
+    if (this.#known?.stamp !== stamp) this.#known = { stamp, found: this.#examine(command) }
     const found = await this.#known.found
     if (found === undefined) this.#known = undefined
     this.#version = found?.version
@@ -53,6 +59,11 @@ export class HostNode {
       void this.find()
     }
     return this.#version
+  }
+
+  async #examine(command: string | null): Promise<NodeInstall | undefined> {
+    const node = await describe(command)
+    return node !== undefined && (await this.#isUsable(node)) ? node : undefined
   }
 }
 
@@ -78,14 +89,18 @@ export function missingNodeText(
   // A further range is named only if it has ruled a version out.
   const rulesOut = (part: string) => versions.some(one => one && !fitsNode(one, part))
   const parts = range?.split(rangeConjunction).filter((part, at) => at === 0 || rulesOut(part))
-  const wanted = parts ? `Node ${parts.join(rangeConjunction)}` : 'Node'
+  const wanted = parts && range !== anyNode ? `Node ${parts.join(rangeConjunction)}` : 'Node'
   return `it needs ${wanted} on the server's PATH (found: ${found})`
 }
 
-export function noNodeError(range: string | undefined, versions: (string | undefined)[]): FndError {
+export function noNodeError(
+  range: string | undefined,
+  versions: (string | undefined)[],
+  message = 'The function cannot start',
+): FndError {
   const reason = missingNodeText(range, versions)
   return new FndError('init-failed', {
-    message: 'The function cannot start',
+    message,
     detail: `${reason}; install it, or use --runtime embedded`,
     failure: { cause: 'no-runtime', reason, output: '' },
   })

@@ -24,10 +24,9 @@ export interface Trial {
   readonly servesHttp: boolean
   /** The code is a Worker that has handlers for schedules or queues, but no `fetch`. */
   readonly takesOnlyEvents?: boolean | undefined
-  /** For a web service: the status of its response, and what `StartFailure` says of runtimes. */
+  /** For a web service: the status of its response, and its runtime. */
   readonly status?: number | undefined
   readonly runtime?: string
-  readonly node?: string
   readonly portChoice?: PortChoice | undefined
   /** Why a web service was not tried. */
   readonly skipped?: string

@@ -38,7 +38,7 @@ import {
 import { isolationOf } from './isolation.ts'
 import { bunHeapEnv } from './languages/heaps.ts'
 import { watchMemory } from './memory-watch.ts'
-import { type NodeLaunch, NodeLauncher } from './on-node.ts'
+import { type NodeLaunch, NodeLauncher, probeInSandbox } from './on-node.ts'
 import { type HostOptions, type OpenedHost, openHost } from './open-host.ts'
 import { pidsLimitOn } from './pids-limit.ts'
 import { mainThread } from './proc.ts'
@@ -83,6 +83,8 @@ export interface ProcessDriverOptions extends HostOptions {
   readonly onSparesGivenUp: (detail: string) => void
   /** Called once if the host allows web services no overlay. */
   readonly onOverlayRefused?: (detail: string) => void
+  /** Called if the host's Node does not run in the sandbox, and again only for another reason. */
+  readonly onNodeUnusable?: (detail: string) => void
 }
 
 interface RuntimeOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owner'>> {
@@ -95,7 +97,7 @@ const mib = 1024 * 1024
 
 export class ProcessDriver implements Driver {
   readonly name = 'process'
-  readonly hostNode = new HostNode()
+  readonly hostNode = new HostNode(({ path }) => this.#canRunNode(path))
   readonly #options: ProcessDriverOptions
   readonly #host: ProcessHost
   readonly #runDir: string
@@ -110,6 +112,7 @@ export class ProcessDriver implements Driver {
   /** The records of running services. The Docker driver adds its services too. */
   readonly records: ServiceRecords
   #services: Services | undefined
+  #nodeFault: string | undefined
   #processCount = 0
   #closing: Promise<void> | undefined
 
@@ -317,6 +320,14 @@ export class ProcessDriver implements Driver {
     const bundle = this.#options.bundles.get(spec.image.slice(scheme.length))
     if (bundle === undefined) throw new FndError('bundle-not-found', { detail: spec.image })
     return bundle
+  }
+
+  async #canRunNode(path: string): Promise<boolean> {
+    const fault = await probeInSandbox(path, this.#host.sandbox, spec => this.#spawnInCgroup(spec))
+    if (fault !== undefined && fault !== this.#nodeFault && this.#closing === undefined)
+      this.#options.onNodeUnusable?.(`${path}: ${fault}`)
+    this.#nodeFault = fault
+    return fault === undefined
   }
 
   async #prepareNode(spec: FnSpec, manifest: FunctionBundle['manifest']): Promise<NodeLaunch> {

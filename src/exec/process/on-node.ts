@@ -2,6 +2,8 @@
 import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { FndError } from '../../base/errors.ts'
+import { isSystemError } from '../../linux/errors.ts'
 import type { Manifest } from '../../model/manifests/manifest.ts'
 import { nodeFileNames } from '../../runtime/on-node/file-names.ts'
 import type { FnSpec } from '../driver.ts'
@@ -11,6 +13,7 @@ import { withHeapSizes } from './languages/heaps.ts'
 import type { ProcessSpec } from './process-spec.ts'
 import { writeNodeFiles } from './run-files.ts'
 import { type Sandbox, sandboxNodeDir } from './sandbox.ts'
+import type { SandboxedProcess } from './sandboxed-process.ts'
 
 /** Where an instance finds the host's Node. */
 export interface VisibleNode {
@@ -27,6 +30,43 @@ export function visibleNodeOf(hostPath: string, { level }: Pick<Sandbox, 'level'
   const lib = join(hostPath, '../../lib')
   const hasLib = existsSync(join(lib, 'node_modules'))
   return { path, tools: { [path]: hostPath, ...(hasLib && { [`${sandboxNodeDir}/lib`]: lib }) } }
+}
+
+const probeMsMax = 10_000
+
+/**
+ * Starts a Node that is outside the system's directories once in the sandbox, which may hide its
+ * libraries or deny its file. Returns why it does not run there; undefined if it does.
+ */
+export async function probeInSandbox(
+  hostPath: string,
+  sandbox: Pick<Sandbox, 'level'>,
+  spawn: (spec: Omit<ProcessSpec, 'name'>) => Promise<SandboxedProcess>,
+): Promise<string | undefined> {
+  const { path, tools } = visibleNodeOf(hostPath, sandbox)
+  if (path === hostPath) return undefined
+  try {
+    const probe = await spawn({
+      path,
+      argv: [path, '--version'],
+      env: baseEnv,
+      cwd: '/',
+      tools,
+      fnDir: undefined,
+      network: 'none',
+      memoryBytesMax: undefined,
+      owner: undefined,
+      hasStdin: false,
+    })
+    const timer = setTimeout(() => probe.kill(), probeMsMax)
+    const { code } = await probe.child.exited
+    clearTimeout(timer)
+    await probe.stop(0)
+    return code === 0 ? undefined : probe.child.tail || 'it has failed without output'
+  } catch (error) {
+    if (error instanceof FndError || isSystemError(error)) return error.message
+    throw error
+  }
 }
 
 /** What replaces the embedded runtime in the start of a module. */

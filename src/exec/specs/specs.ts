@@ -3,7 +3,7 @@
 import { served } from '../../model/deploys/rollout.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import { anyArchitecture } from '../../model/images/stored-image.ts'
-import { nodeRangeOf } from '../../model/manifests/on-node.ts'
+import { anyNode, nodeRangeOf } from '../../model/manifests/on-node.ts'
 import { serviceDefaults } from '../../model/manifests/service.ts'
 import { isFinished } from '../../model/services/finished.ts'
 import { isStopped } from '../../model/services/stopped.ts'
@@ -103,9 +103,7 @@ export class Specs {
     const spec = replacedMs === undefined ? plain : { ...plain, key: `${plain.key}-${replacedMs}` }
     if (spec.service?.runtime !== 'node') return spec
     // Until its code is local, a function with the runtime `node` is taken to need any Node.
-    const service = isService ? manifest : undefined
-    const nodeRange =
-      service === manifest ? (service?.engines?.node ?? '*') : nodeRangeOf(fn, manifest)
+    const nodeRange = manifest === undefined ? anyNode : nodeRangeOf(fn, manifest)
     return nodeRange === undefined ? spec : { ...spec, nodeRange }
   }
 

@@ -1,4 +1,4 @@
-/** Decides whether a function runs on the host's Node. Pure. */
+/** Decides whether a function or a service runs on the host's Node. Pure. */
 import type { Fn } from '../objects.ts'
 import { runtimeSetting } from '../services/runtime.ts'
 import type { BundleManifest, NodeSupport } from './manifest.ts'
@@ -6,8 +6,13 @@ import type { BundleManifest, NodeSupport } from './manifest.ts'
 /** The entry that runs a script in the format `default` once for each call. */
 export const stdioAdapterPath = 'fnd-stdio.mjs'
 
-/** Older versions lack the module hooks that the runtime needs. */
-const oldestNode = '>=20.10'
+/**
+ * Older versions lack the module hooks that functions need. A service gets one only if its project
+ * or its user asks for that.
+ */
+export const oldestNode = '>=20.10'
+
+export const anyNode = '*'
 
 /** Joins ranges that a version must all fit, which the syntax of ranges cannot always express. */
 export const rangeConjunction = ' and '
@@ -23,14 +28,16 @@ export function nodeSupportIn(manifest: BundleManifest | undefined): NodeSupport
 }
 
 /**
- * The versions of Node on which a function runs; undefined if it runs on the embedded runtime.
+ * The versions of Node on which the code runs; undefined if it runs on the embedded runtime.
  * Releases up to 0.8.0 ignored the setting, and their bundles go on ignoring it.
  */
 export function nodeRangeOf(
   fn: Pick<Fn, 'annotations'>,
   manifest: BundleManifest | undefined,
 ): string | undefined {
-  const support = asksForNode(fn) ? nodeSupportIn(manifest) : undefined
+  if (!asksForNode(fn)) return undefined
+  if (manifest?.kind === 'service') return manifest.engines?.node ?? anyNode
+  const support = nodeSupportIn(manifest)
   return support && [support.range ?? [], oldestNode].flat().join(rangeConjunction)
 }
 

@@ -1,16 +1,12 @@
-/** The annotations that switch a service or a function to the host's Node. */
+/** The setting that switches a service or a function to the host's Node. */
 
 export const runtimeSetting = 'fnd.io/runtime'
 
 /**
- * Marks a runtime that a deploy chose. No project file names this marker, and pruning must keep it.
+ * A node of 0.9.0 prunes the runtime of a service that lacks this marker. So a deploy writes it
+ * beside its choice of Node until the cluster has command version 13.
  */
 export const needsNodeMarker = 'fnd-deploy/needs-node'
-
-export const onNodeAnnotations = { [runtimeSetting]: 'node', [needsNodeMarker]: true }
-
-/** The stored annotations of a patch that resets the setting. */
-export const runtimeRemoval = { [runtimeSetting]: '""' }
 
 type ShownAnnotations = Readonly<Record<string, unknown>> | null | undefined
 

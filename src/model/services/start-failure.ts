@@ -1,7 +1,7 @@
 import type { StartFailure } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
 
-const fields = {
+export const isStartFailure = is.objectOf<StartFailure>({
   // A later release may know more causes.
   cause: is.text as is.Check<StartFailure['cause']>,
   reason: is.text,
@@ -11,10 +11,4 @@ const fields = {
   runtime: is.optional(is.text),
   exposed: is.optional(is.array(is.count)),
   private_port: is.optional(is.count),
-  node: is.optional(is.text),
-}
-
-export const isStartFailure = is.objectOf<StartFailure>({
-  ...fields,
-  on_node: is.optional(is.objectOf<Omit<StartFailure, 'on_node'>>(fields)),
 })

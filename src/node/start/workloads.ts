@@ -75,7 +75,6 @@ export function openDispatchers(
       groups,
       workersOf: route => workloads().processes.workersOf(route),
       commandCallOf: fnId => scheduled.callOf(fnId),
-      nodeToTry: fn => workloads().queries.nodeToTry(fn),
     }),
   )
   const access = opening.use(

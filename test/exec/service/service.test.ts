@@ -129,12 +129,11 @@ test('calls move to PORT if another server listened first', async () => {
 })
 
 describe('a trial', () => {
-  test('passes with any response, and offers Node after a 5xx', async () => {
+  test('passes with any response', async () => {
     expect(await tryService(fnd, {}, { config: { STATUS: '500' } })).toMatchObject({
       is_app: true,
       status: 500,
       runtime: 'embedded',
-      node: expect.stringMatching(/^\d+\./),
     })
   })
 

@@ -147,7 +147,7 @@ test.each([
   symlinkSync(`${store}/client`, join(dir, 'node_modules/client'))
   const onNode = JSON.parse(execFileSync('node', ['print.mjs'], { cwd: dir, encoding: 'utf8' }))
   expect(onNode.thread.nested).toBe('nested/node_modules/ws/index.js')
-  expect(await resultOf(join(dir, target), kind)).toEqual(onNode)
+  expect(await resultOf(join(dir, target), kind, '--runtime', 'embedded')).toEqual(onNode)
 })
 
 test('a true build for Bun stays, and so does a substitute that is not installed', async () => {

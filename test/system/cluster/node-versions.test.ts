@@ -1,11 +1,14 @@
 /** A service with the runtime `node` runs only where the host's Node fits its `engines`. */
 import { expect, test } from 'bun:test'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { chmodSync, copyFileSync, mkdirSync, realpathSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
-import { binary } from '../../e2e/fnd.ts'
-import { deployService, tryService } from '../../exec/service/setup.ts'
+import { Workspace } from '../../deploy/workspace.ts'
+import { binary, Fnd } from '../../e2e/fnd.ts'
+import { deployService, server, tryService } from '../../exec/service/setup.ts'
 import { until } from '../../until.ts'
+
+const site = { Procfile: 'web: node server.js', 'server.js': server }
 
 test('trials and calls go to the node that fits, and its loss is reported', async () => {
   await using cluster = await LocalCluster.prepare(3)
@@ -15,6 +18,12 @@ test('trials and calls go to the node that fits, and its loss is reported', asyn
   for (const node of [without, old]) await node.start('env', [`PATH=${node.dir}/bin`, binary])
   await fitting.start()
   await cluster.waitUntilHealthy()
+
+  using user = new Workspace(fitting, site)
+  expect((await user.run('deploy . --app mixed')).stderr).toContain(
+    'runs on the embedded runtime, because not every node has Node',
+  )
+  await user.ok('apps rm mixed --recursive --yes')
 
   const service = { engines: { node: '>=18' } }
   const settings = { runtime: 'node' }
@@ -42,4 +51,22 @@ test('trials and calls go to the node that fits, and its loss is reported', asyn
   await cluster.waitUntilHealthy()
   await expectCallOnNode(without)
   expect((await stateNow()).state).toBe('up')
+})
+
+test('a Node in a home directory fits only if it runs in the sandbox', async () => {
+  await using fnd = new Fnd()
+  const bin = join(fnd.dir, 'home/bin')
+  const node = join(bin, 'node')
+  mkdirSync(bin, { recursive: true, mode: 0o700 })
+  copyFileSync(realpathSync(Bun.which('node') ?? ''), node)
+  chmodSync(node, 0o700)
+  await fnd.start('env', [`PATH=${bin}:${process.env.PATH}`, binary])
+  using user = new Workspace(fnd, site)
+  const runtimeOf = async (app: string) => {
+    const { url } = await user.json(`deploy . --app ${app}`)
+    return (await fetch(url, { method: 'POST', body: 'typeof Bun' })).json()
+  }
+  expect(await runtimeOf('denied')).toBe('object')
+  chmodSync(node, 0o755)
+  expect(await runtimeOf('allowed')).toBe('undefined')
 })

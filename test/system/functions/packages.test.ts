@@ -65,7 +65,7 @@ test.each([
   writeFiles(dir, files)
   const kinds = {
     function: [join(dir, 'server.mjs')],
-    service: [dir, '--start', 'node server.mjs'],
+    service: [dir, '--start', 'node server.mjs', '--runtime', 'embedded'],
   }
   for (const [name, args] of Object.entries(kinds)) {
     const url = await deployFiles(fnd, {}, ...args, '--name', name, '--memory', '512')

@@ -66,15 +66,9 @@ test('a function that had the setting under 0.8.0 keeps working without Node', a
   await fnd.stop()
   await startWithNode(undefined, fnd)
   expect(await runtimes()).toEqual(['embedded', 'embedded', 'embedded'])
-  const warning = async (line: string) => {
-    const { code, stderr } = await user.run(line)
-    expect(code, stderr).toBe(0)
-    return stderr
-  }
-  expect(await warning('deploy old.ts')).toMatch(/runs on the embedded runtime.*found: none/)
-  expect(await warning('deploy bun.ts --runtime node')).toContain(
-    'no effect: Node lacks Bun.version',
-  )
+  expect(await user.fails('deploy old.ts')).toMatch(/cannot run on Node.*found: none/)
+  await user.ok('deploy old.ts --runtime embedded')
+  expect(await user.fails('deploy bun.ts')).toContain('which lacks Bun.version')
   expect(await runtimes()).toEqual(['embedded', 'embedded', 'embedded'])
 
   // Installing Node changes nothing before the next deploy.

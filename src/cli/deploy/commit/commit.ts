@@ -1,9 +1,9 @@
 /** Sends a project. The server tries its code, stores it, and checks the real starts. */
 
 import { sendChange, unansweredText } from '../../changes.ts'
-import { watchRollouts, withRolloutFailure } from '../../rollouts.ts'
+import { withRolloutFailure } from '../../rollouts.ts'
 import type { Session } from '../../session.ts'
-import { skipsTrialStart, startsInRollout } from '../plan/stateful.ts'
+import { skipsTrialStart } from '../plan/stateful.ts'
 import type { Committed, DeployRequest } from '../types.ts'
 import { explainFailure, readFailure, readResult } from './response.ts'
 
@@ -18,19 +18,15 @@ export async function commit(session: Session, request: DeployRequest): Promise<
   const body = { ...request.body, functions }
   for (const { name } of fns) sent?.set(name, sent.get(name))
   const isChecked = body.check === true && !body.dry_run
-  // The server waits for these rollouts, because their failure may call for a start on Node.
-  const awaited = fns.filter((fn, at) => body.functions[at]?.try_node && startsInRollout(fn))
-  using watch = watchRollouts(session, isChecked ? awaited.flatMap(fn => fn.storedId ?? []) : [])
   const interruption =
     isChecked && !fns.some(skipsTrialStart)
       ? 'nothing was deployed, unless the trial start had just ended; fnd audit shows that'
       : unansweredText
-  const describe = () => watch.describeInterruption() ?? interruption
   const { response, ...change } = await sendChange(
     session,
     'POST /fnd/v1/projects',
     { body },
-    describe,
+    () => interruption,
   )
   if (response.ok) {
     const result = await client.read(response)

@@ -15,6 +15,7 @@ import { volumePathsOf } from '../../objects.ts'
 import { hasCode } from '../../server-errors.ts'
 import type { Session } from '../../session.ts'
 import { pathConflictError } from '../plan/conflicts.ts'
+import { wantsNode } from '../plan/runtime.ts'
 import { ownSecretCommand } from '../plan/secrets.ts'
 import { deployedFrom } from '../report/deployed.ts'
 import type { Committed, DeployRequest, UploadedFn } from '../types.ts'
@@ -94,7 +95,7 @@ function explainStart(request: DeployRequest, fn: UploadedFn, failed: FailedDepl
     const start = {
       ...context,
       failure,
-      onNode: failure.on_node,
+      needsNode: wantsNode(fn),
       isStored,
       omitted,
       code: error.code,

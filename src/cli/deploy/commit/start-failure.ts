@@ -72,6 +72,10 @@ function variablesHint({ secretAdvice }: HintContext): string {
 const missingProgram = /\bexec(?: \S+ failed| pid1)?: .*no such file|executable file .*not found/i
 const missingProgramHint =
   'the image lacks that program or its interpreter; check the path in --entrypoint, --start or the Dockerfile'
+const bunApiHint = [
+  /\b(?:Bun|Worker) is not defined\b|(?:protocol|package|module) 'bun[:']/,
+  "Node lacks Bun's APIs: use Node's, or pass --runtime embedded",
+] as const
 /** By the error's code, or by what the function has printed. */
 const functionHints = [
   [missingProgram, missingProgramHint],
@@ -83,10 +87,7 @@ const functionHints = [
   ['docker-unavailable', 'start the Docker daemon on the server; fnd doctor checks it'],
   ['volume-full', 'make room on that disk first; see fnd status'],
   [/out of memory/, 'raise its limit with --memory'],
-  [
-    /\b(?:Bun|Worker) is not defined\b|(?:protocol|package|module) 'bun[:']/,
-    "Node lacks Bun's APIs: use Node's, or pass --runtime embedded",
-  ],
+  bunApiHint,
   [
     'init-timeout',
     'it must listen on $PORT or a fixed port; if it starts slowly, raise FND_HOT_START_TIMEOUT_MSECS',
@@ -139,6 +140,15 @@ const tcpHint =
   'name the port that it listens on with --tcp; if it starts slowly, raise --start-timeout'
 
 const outputHints = [
+  bunApiHint,
+  [
+    /This version of Bun requires NODE_MODULE_VERSION|undefined symbol: _ZN(?:K?2v8|4node)/,
+    "a native addon needs the server's Node, in the version for which it was built",
+  ],
+  [
+    /\bERR_(?:UNKNOWN_FILE_EXTENSION|UNSUPPORTED_TYPESCRIPT_SYNTAX)\b/,
+    "the server's Node cannot run this file: compile it first, or pass --runtime embedded",
+  ],
   [
     /\bEADDRINUSE\b/,
     "make it listen on $PORT, and only once; Node's cluster module does not work with a fixed port",
@@ -164,8 +174,8 @@ const outputHints = [
 
 export interface FailedStart extends HintContext {
   readonly failure: StartFailure
-  /** The second attempt, on the host's Node. */
-  readonly onNode?: StartFailure | undefined
+  /** Whether the service's commands start Node. */
+  readonly needsNode?: boolean | undefined
   /** The paths that were left out of the bundle. */
   readonly omitted: readonly string[]
   /** Whether the deploy is stored, because the failed start was that of a service with state. */
@@ -174,20 +184,22 @@ export interface FailedStart extends HintContext {
   readonly code?: string | undefined
 }
 
+const runtimeTexts: Readonly<Record<string, string>> = {
+  node: "it ran on the server's Node",
+  embedded: "it ran on the embedded runtime; to use the server's Node, pass --runtime node",
+}
+
 const unchanged = ', and nothing was changed'
 export const storedText =
   'the deploy is stored, and the next start finds what this one has written; see also fnd logs'
 
 export function serviceFailure(subject: string, failed: FailedStart): CliError {
-  const { failure, onNode, isStored, code } = failed
+  const { failure, needsNode, isStored, code } = failed
   const lines = [`${subject} does not start${isStored ? '' : unchanged}: ${reportOf(failure)}`]
-  if (onNode !== undefined) lines.push(`it does not start on Node either: ${reportOf(onNode)}`)
-  if (isStored) lines.push(onNode ? `${storedText}; it is now set to run on Node` : storedText)
-  // Projects are written for Node, so its failure is the one to fix.
-  return new CliError('failed', lines.join('\n'), {
-    code,
-    hint: hintFor(onNode ?? failure, failed),
-  })
+  const runtime = failure.cause === 'no-runtime' ? undefined : runtimeTexts[failure.runtime ?? '']
+  if (needsNode && runtime !== undefined) lines.push(runtime)
+  if (isStored) lines.push(storedText)
+  return new CliError('failed', lines.join('\n'), { code, hint: hintFor(failure, failed) })
 }
 
 export function reportOf({ reason, output }: Pick<StartFailure, 'reason' | 'output'>): string {

@@ -3,7 +3,6 @@
 import { isWholeApp } from '../../../model/manifests/manifest.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
-import { runtimeSetting } from '../../../model/services/runtime.ts'
 import { allSettings } from '../../../model/settings/function-settings.ts'
 import { namedVolumesSetting } from '../../../model/volumes/volume-settings.ts'
 import type { FndClient } from '../../client.ts'
@@ -14,8 +13,8 @@ import { hasReleaseCommand } from '../commit/release-command.ts'
 import { percentOf } from '../flags/code-options.ts'
 import type { DeployOptions, DeployRequest, ProjectBody, Target, UploadedFn } from '../types.ts'
 import { digestKey } from './conflicts.ts'
+import { wantsNode, withEmbeddedRuntime } from './runtime.ts'
 import { serviceNamesOf } from './service-names.ts'
-import { startsInRollout } from './stateful.ts'
 import { type StepFn, stepsOf } from './steps.ts'
 
 /**
@@ -24,10 +23,11 @@ import { type StepFn, stepsOf } from './steps.ts'
 export async function planRequests(
   session: Session,
   target: Target,
-  fns: readonly UploadedFn[],
+  uploaded: readonly UploadedFn[],
   options: DeployOptions,
 ): Promise<DeployRequest[]> {
-  const body = { ...bodyOf(session, target, fns, options), ...restOf(target, fns) }
+  const fns = uploaded.map(fn => withEmbeddedRuntime(session, fn))
+  const body = { ...bodyOf(target, fns, options), ...restOf(target, fns) }
   if (body.dry_run) return [{ body, fns }]
   const all = stepFnsOf({ body, fns })
   const { early, ahead } = stepsOf(fns.length === 1 ? [] : all)
@@ -105,16 +105,9 @@ function restOf(
   return { rest: { is_whole: listsAllFunctions ?? app.is_whole ?? false, functions: all } }
 }
 
-function bodyOf(
-  { flags }: Session,
-  { app }: Target,
-  fns: readonly UploadedFn[],
-  options: DeployOptions,
-): ProjectBody {
+function bodyOf({ app }: Target, fns: readonly UploadedFn[], options: DeployOptions): ProjectBody {
   const functions = fns.map(fn => {
     const { fields, name, image, annotations, content, imageMode } = fn
-    // To try Node, the server would have to wait for the rollout.
-    const mustNotWait = flags.wait === false && startsInRollout(fn)
     return {
       ...fields,
       name,
@@ -123,7 +116,7 @@ function bodyOf(
       annotations: app.is_single ? { [digestKey]: '', ...annotations } : annotations,
       ...((isWholeApp(content?.manifest) || imageMode === 'service') && { is_app: true }),
       ...(imageMode === 'detect' && { detect: true }),
-      ...(mayUseNode(fn) && !mustNotWait && { try_node: true }),
+      ...(wantsNode(fn) && { try_node: true }),
     }
   })
   const { prune, check, isDry } = options
@@ -137,17 +130,6 @@ function bodyOf(
     dry_run: isDry,
     percent: percentOf(options),
   }
-}
-
-/** Whether the service is in JavaScript, and the user has chosen no runtime. */
-function mayUseNode({ content, annotations }: UploadedFn): boolean {
-  if (annotations[runtimeSetting] || content?.manifest.kind !== 'service') return false
-  const { cwd, processes } = content.manifest
-  const manifest = cwd === undefined ? 'package.json' : `${cwd}/package.json`
-  return (
-    /\bnode\b/.test(Object.values(processes).join()) ||
-    content.files.some(file => file.path === manifest)
-  )
 }
 
 async function hasRedis(client: FndClient, name: string): Promise<boolean> {

@@ -12,8 +12,3 @@ export function skipsTrialStart({ annotations, stored }: UploadedFn): boolean {
     'fnd.io/any-port',
   ].some(key => annotations[key] ?? stored?.[key])
 }
-
-/** Whether a service without a trial start replaces a version, so it first starts in a rollout. */
-export function startsInRollout(fn: UploadedFn): boolean {
-  return fn.storedId !== undefined && skipsTrialStart(fn)
-}

@@ -42,7 +42,7 @@ export const service = {
     type: oneOf('runtime', ['embedded', 'node']),
     default: 'embedded',
     help: "what runs the JavaScript of a function or a web service: fnd's own runtime, or the host's Node",
-    note: "In the YAML of a function or an image, the field names Fn's language instead, so a function needs [the annotation](../topics/functions.md#running-on-node).",
+    note: "A new service that starts Node [gets `node`](../topics/services.md#runtimes) if the nodes have it. In the YAML of a function or an image, the field names Fn's language instead, so a function needs [the annotation](../topics/functions.md#running-on-node).",
     restarts: true,
     ignoredWhen: hasOwnRuntime,
   },
