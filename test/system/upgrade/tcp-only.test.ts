@@ -44,6 +44,7 @@ test('neither the upgrade nor a restore by either client publishes a closed serv
   expect(await containers()).toEqual(before)
 
   await user.ok('restore old.backup --app shop --as copy')
+  await user.ok('start copy')
   expect(await pagesOf('copy')).toEqual(['page', '404'])
   fnd.client = released
   await user.ok('restore old.backup --app shop --yes')
