@@ -112,6 +112,12 @@ export interface ModuleOptions {
   readonly isForNode?: boolean
 }
 
+const clusteredNote =
+  "each instance runs as a worker of node:cluster; the primary's code does not run"
+const dynamicReadsNote =
+  'the code reads files by computed names, which fnd cannot trace: ' +
+  'deploy its directory, or add them with --include'
+
 /** Bundles a JavaScript or TypeScript module with everything that it needs at run time. */
 export function bundleModule(path: string, options: ModuleOptions = {}): FunctionContent {
   const entry = realpathSync(path)
@@ -154,7 +160,9 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
   const worker = [wranglerOf(project)].find(one => one?.file === entry)
   const env = { ...npmEnvOf(project, traced), ...script?.env, ...worker?.env }
   const roots = [entry, ...(start ? [start.file] : []), ...traced.preloads]
-  const node = options.supportsNode ? nodeSupportOf(project, roots, traced) : undefined
+  const launch = launchOf(entry, traced, worker !== undefined)
+  const node = options.supportsNode ? nodeSupportOf(project, roots, traced, launch) : undefined
+  const wasm = [...traced.wasmInstances].map(bundlePath)
   const manifest: Manifest = {
     version: 1,
     kind: 'module',
@@ -166,7 +174,8 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
     ...(preloads.length === 0 ? {} : { preloads }),
     ...(Object.keys(env).length > 0 ? { env } : {}),
     ...(script && !start && script.args.length > 0 ? { args: script.args } : {}),
-    ...launchOf(entry, traced, worker !== undefined),
+    ...(wasm.length > 0 ? { wasmInstances: wasm } : {}),
+    ...launch,
     ...requestUseOf(entry, traced),
     ...(node && { node }),
   }
@@ -175,14 +184,8 @@ export function bundleModule(path: string, options: ModuleOptions = {}): Functio
     ...notesOf(project, traced, rest?.left ?? []),
     ...(isOnNode ? [] : checkAddons(traced)),
   ]
-  if (manifest.clustered)
-    notes.push("each instance runs as a worker of node:cluster; the primary's code does not run")
-  if (!isWhole && (isServed || traced.withDynamicReads.size > 0)) {
-    notes.push(
-      'the code reads files by computed names, which fnd cannot trace: ' +
-        'deploy its directory, or add them with --include',
-    )
-  }
+  if (manifest.clustered) notes.push(clusteredNote)
+  if (!isWhole && (isServed || traced.withDynamicReads.size > 0)) notes.push(dynamicReadsNote)
   notes.push(...ignoredSettingsNotes(script?.ignored ?? [], worker?.unsupported ?? []))
   const code = traced.own.get(entry) ?? ''
   const schedules = declaredSchedules({ dir: project, entry: { file: entry, code } })

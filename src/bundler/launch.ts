@@ -1,9 +1,11 @@
 /** Reads from a module's code how it has to be started, for the manifest of its bundle. */
 
 import { readFileSync } from 'node:fs'
+import { dirname } from 'node:path'
 import type { Manifest } from '../model/manifests/manifest.ts'
 import { relativePath, slashed } from './platform.ts'
 import { installedProgram, type StartScript, startScriptOf } from './start-script.ts'
+import { nearestDirWith } from './trace/references.ts'
 import type { Traced } from './trace/trace.ts'
 
 /** The default concurrency of a module, which is high because handlers mostly wait for I/O. */
@@ -51,6 +53,7 @@ type Launch = Pick<
   | 'noThreads'
   | 'connectingIp'
   | 'encodesBody'
+  | 'netlify'
 >
 
 export function launchOf(entry: string, traced: Traced, hasWranglerConfig: boolean): Launch {
@@ -65,6 +68,7 @@ export function launchOf(entry: string, traced: Traced, hasWranglerConfig: boole
     ...(all.some(needsDeno) ? { deno: true } : {}),
     ...(isLambda(code) ? { platform: 'lambda' } : {}),
     ...(hasWranglerConfig || all.some(needsCloudflare) ? { platform: 'cloudflare' } : {}),
+    ...(isForNetlify(entry, all) ? { netlify: true } : {}),
     ...cloudflareHeadersOf(traced, hasWranglerConfig),
     ...(hasAddon || all.some(one => nativeEnvUse.test(one)) ? { nativeEnv: true } : {}),
     ...(all.some(listensInWorkers) ? { clustered: true } : {}),
@@ -111,9 +115,21 @@ function needsCloudflare(code: string): boolean {
   return [
     /\bcaches\.(?:default\b|open\()|\b(?:req|request|raw)\.cf\b/,
     /"cloudflare:workers"|\bscheduler\.wait\(|\bsubtle\.timingSafeEqual\(/,
+    /\.wasm\?module"|\bnew (?:crypto\.Digest|FixedLength|IdentityTransform)Stream\b/,
+    /\bsubtle\.digest\((?:\{\s*name: )?"(?:MD5|md5)"/,
     /\bimport (\w+) from "[^"]*\.wasm";.*\bWebAssembly\.\w+\(\1\b/s,
     /\bimport (\w+) from "[^"]*\.html";.*\b(?:Response|html)\(\1\b/s,
   ].some(pattern => pattern.test(code))
+}
+
+/** The entry's own text is read, because `all` has lost the imports of types. */
+function isForNetlify(entry: string, all: readonly string[]): boolean {
+  return (
+    slashed(entry).includes('/netlify/functions/') ||
+    nearestDirWith(dirname(entry), 'netlify.toml') !== undefined ||
+    readFileSync(entry, 'latin1').includes('@netlify/functions') ||
+    all.some(code => /"@netlify\/functions"|\bNetlify\.(?:env|context)\b/.test(code))
+  )
 }
 
 /** Code that checks whether `Deno` exists also runs without it. */

@@ -17,7 +17,7 @@ export function isWorker(exported: Readonly<Record<string, unknown>> | undefined
 export function isAppFetch(call: unknown): boolean {
   const text = builtins.sourceOf(call)
   if (!/^(?:async\s*)?(?:function\b[^(]*)?\(?req(?:uest)?\b/.test(text)) return false
-  const isAdapter = /\.fetch\(req(?:uest)?[,)]|\bfetchRequestHandler\(/.test(text)
+  const isAdapter = /\.fetch\(req(?:uest)?[,)]|\bfetchRequestHandler\)?\(/.test(text)
   return isAdapter || (isBoundToApp(call) && /\breq(?:uest)?\.method\b/.test(text))
 }
 

@@ -7,8 +7,9 @@ import { metadataHeader } from '../http/runtime-protocol.ts'
 import { hasShortBody } from './call.ts'
 import { Calls } from './calls.ts'
 import type { Engine, Exports } from './engine.ts'
+import { installFileImports } from './file-imports.ts'
 import { installDeno } from './platforms/deno.ts'
-import { installWorkerModules } from './platforms/globals.ts'
+import { installWorkersModule } from './platforms/globals.ts'
 import { installRuntime } from './runtime.ts'
 import { startRuntime } from './start.ts'
 import { Tickets } from './tickets.ts'
@@ -55,7 +56,8 @@ const bun: Engine = {
   },
   prepare(interceptor, manifest) {
     installRuntime(interceptor, manifest)
-    if (manifest.platform === 'cloudflare') installWorkerModules()
+    if (manifest.platform === 'cloudflare') installWorkersModule()
+    installFileImports(manifest)
     interceptor.installBun()
     // Loading `node:http` would add to the cold start of every function.
     if (manifest.listens === true) interceptor.installNode()

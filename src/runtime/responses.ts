@@ -25,8 +25,12 @@ function copyOf(response: Response): Response {
     headers.delete('content-encoding')
     headers.delete('content-length')
   }
-  const hasBody = status !== 204 && status !== 205 && status !== 304
-  return new Response(hasBody ? response.body : null, { status, headers })
+  return new Response(allowsBody(status) ? response.body : null, { status, headers })
+}
+
+/** Node's `Response` refuses a body with any other status, even an empty one. */
+export function allowsBody(status: number): boolean {
+  return status !== 204 && status !== 205 && status !== 304
 }
 
 /** node-fetch has `raw` in place of `getSetCookie`. */

@@ -3,6 +3,7 @@
 import { builtins } from '#builtins'
 import type { CookieInit, CookieJar } from './builtins.ts'
 import { peerOf } from './caller.ts'
+import { isNetlify, runInNetlifyContext } from './platforms/netlify.ts'
 import { redirectResponse, responseIn } from './responses.ts'
 import { waitUntil } from './stopping.ts'
 
@@ -46,8 +47,13 @@ export function eventCaller(handler: Handler): Handler {
 /** Adapts a default export that takes the request. Netlify passes a context instead of `env`. */
 export function requestCaller(call: (...args: unknown[]) => unknown): typeof call {
   const text = builtins.sourceOf(call)
-  if (/^[^(]*\([\w$]+,\s*(?:(?:context|ctx)\b|\{[^}]*\b(?:params|ip|geo|cookies)\b)/.test(text)) {
-    return eventCaller(event => call((event as { request: Request }).request, event))
+  const namesContext =
+    /^[^(]*\([\w$]+,\s*(?:(?:context|ctx)\b|\{[^}]*\b(?:params|ip|geo|cookies)\b)/
+  if (namesContext.test(text) || (isNetlify() && !/^[^(]*\([\w$]+,\s*env\b/.test(text))) {
+    return eventCaller(event => {
+      const { request } = event as { request: Request }
+      return runInNetlifyContext(request, event as object, () => call(request, event))
+    })
   }
   if (!/\b(?:nextUrl|cookies)\b/.test(text)) return call
   return (request, ...rest) => call(Object.defineProperties(request, nextFields), ...rest)
@@ -158,7 +164,10 @@ function cookiesOf(jar: CookieJar, url: URL) {
     getAll: () => [...jar].map(([name, value]) => ({ name, value })),
     has: (name: string) => jar.has(name),
     set,
-    delete: (name: string, options?: object) => set(name, '', { ...options, maxAge: 0 }),
+    delete: (name: string | CookieInit, options?: object) =>
+      typeof name === 'string'
+        ? set(name, '', { ...options, maxAge: 0 })
+        : set(name.name, '', { ...name, maxAge: 0 }),
     serialize: (name: string, value: string, options?: object) =>
       builtins.cookieLine({ ...defaults, ...options, name, value }),
   }

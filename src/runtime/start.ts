@@ -24,6 +24,7 @@ import type { CallServer, Engine, Exports } from './engine.ts'
 import { formOf } from './forms.ts'
 import { ServerInterceptor } from './listen.ts'
 import { becomeClusterWorker, installPlatform } from './platforms/globals.ts'
+import { installNetlify } from './platforms/netlify.ts'
 import { handleSigterm } from './stopping.ts'
 import { ticketsFd } from './tickets.ts'
 
@@ -123,6 +124,7 @@ async function run(runtime: Runtime, job: RuntimeJob, own: CallServer): Promise<
   })
   engine.prepare(interceptor, manifest)
   if (manifest.platform !== undefined) installPlatform[manifest.platform]()
+  if (manifest.netlify === true) installNetlify()
   if (manifest.clustered === true) becomeClusterWorker()
   const entry = join(cwd, manifest.entry)
   setArguments(entry, manifest.args)

@@ -16,7 +16,7 @@ const nodeFile = /(?:\.(?:[cm]?[jt]sx?|json|node)|[\\/][^.\\/]*)$/i
 const embeddedMetaFields = ['dir', 'file', 'path', 'env', 'require']
 /** Code that asks for its runtime has a branch for each. */
 const runtimeChecks = [
-  /\btypeof (?:Bun|Deno|WebSocketPair)\b|\b(?:globalThis|global)\.(?:Bun|Deno)\b/,
+  /\btypeof (?:Bun|Deno|WebSocketPair|HTMLRewriter)\b|\b(?:globalThis|global)\.(?:Bun|Deno)\b/,
   /"(?:Bun|Deno)" in\b|\bversions\??\.bun\b|\bisBun\b/,
 ]
 
@@ -66,7 +66,12 @@ function embeddedGlobalIn(tokens: readonly Token[], code: string): string | unde
     const [before, next, member = ''] = [words[at - 1], words[at + 1], words[at + 2]]
     const isFree = before !== '.' && before !== '?.'
     if (isFree && (word === 'Bun' || word === 'Deno') && next === '.') return `${word}.${member}`
-    if (word === 'WebSocketPair' && before === 'new') return word
+    if (
+      /^(?:WebSocketPair|HTMLRewriter)$/.test(word) &&
+      before === 'new' &&
+      !isDeclared(word, code)
+    )
+      return word
     if (isFree && word === 'addEventListener' && /^"(?:fetch|scheduled|queue)"$/.test(member))
       return `addEventListener(${member})`
     const isMeta = word === 'meta' && words[at - 2] === 'import' && next === '.'
@@ -75,4 +80,9 @@ function embeddedGlobalIn(tokens: readonly Token[], code: string): string | unde
     if (isMeta && embeddedMetaFields.includes(member) && !isOptional) return `import.meta.${member}`
   }
   return undefined
+}
+
+/** Packages offer classes under the names of these globals. */
+function isDeclared(name: string, code: string): boolean {
+  return new RegExp(String.raw`(?<!\bnew )\b${name}\b`).test(code)
 }

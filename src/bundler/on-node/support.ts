@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { type Options, parse } from 'acorn'
-import type { NodeSupport } from '../../model/manifests/manifest.ts'
+import type { Manifest, NodeSupport } from '../../model/manifests/manifest.ts'
 import { isDeclaredEsm } from '../../runtime/on-node/compiler/module-type.ts'
 import { packageName } from '../../runtime/packages/resolver.ts'
 import { relativePath, slashed } from '../platform.ts'
@@ -18,19 +18,32 @@ import { embeddedFeatureIn } from './embedded-features.ts'
 type Imports = ReadonlyMap<string, string>
 
 /** The runtime itself loads `roots`: first the entry, then any launcher and preloads. */
-export function nodeSupportOf(project: string, roots: string[], traced: Traced): NodeSupport {
+export function nodeSupportOf(
+  project: string,
+  roots: string[],
+  traced: Traced,
+  { platform }: Pick<Manifest, 'platform'>,
+): NodeSupport {
   const importsByFile = importsByFileOf(traced)
   const importsOf = (file: string): Imports => importsByFile.get(file) ?? new Map()
   const range: unknown = Object(manifestOf(project).engines).node
+  // A Worker gets the compiled module, where other code on Bun gets the file's path.
+  const isWasmModule = (file: string) =>
+    traced.wasmInstances.has(file) || (platform === 'cloudflare' && file.endsWith('.wasm'))
   const needsLoader =
-    traced.resolved.values().some(isCompiled) ||
+    traced.resolved.values().some(file => isCompiled(file) || isWasmModule(file)) ||
     traced.own.keys().some(file => !isPlain(file, importsOf(file)))
   // A file that is only named in a string, such as a build script, may never run.
   const loaded = new Set(roots)
   let lacks: string | undefined
   for (const file of loaded) {
     const code = traced.own.get(file)
-    const feature = code === undefined ? undefined : embeddedFeatureIn(code, importsOf(file))
+    const imports = new Map(
+      importsOf(file)
+        .entries()
+        .filter(([, found]) => !isWasmModule(found)),
+    )
+    const feature = code === undefined ? undefined : embeddedFeatureIn(code, imports)
     lacks ??= feature?.found && `${feature.found} in ${relativePath(project, file)}`
     for (const found of feature?.alwaysImported ?? []) loaded.add(found)
   }

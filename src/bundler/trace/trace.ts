@@ -43,8 +43,10 @@ import {
   isCode,
   positionOf,
   readSource,
+  type Source,
   type SourceImport,
 } from './source.ts'
+import { importsInstance, specifiersOfWasm } from './wasm.ts'
 
 export interface Traced {
   /** Absolute path → what is deployed instead of the file's own bytes, where that differs. */
@@ -73,6 +75,8 @@ export interface Traced {
   readonly missing: ReadonlySet<string>
   /** Source files that read neighbouring files by computed names only. */
   readonly withDynamicReads: ReadonlySet<string>
+  /** The `.wasm` files whose exports the code imports. */
+  readonly wasmInstances: ReadonlySet<string>
 }
 
 export interface TraceOptions {
@@ -110,7 +114,7 @@ export function trace(entry: string, options: TraceOptions): Traced {
   }
   tracer.followOtherRuntimes()
   const otherFiles = new Map(files.entries().filter(([path]) => !embedded.files.has(path)))
-  return { ...embedded, otherFiles, links: tracer.links }
+  return { ...embedded, otherFiles, links: tracer.links, wasmInstances: tracer.wasmInstances }
 }
 
 class Tracer {
@@ -122,6 +126,7 @@ class Tracer {
   readonly excluded = new Set<string>()
   readonly withDynamicReads = new Set<string>()
   readonly missing = new Set<string>()
+  readonly wasmInstances = new Set<string>()
   isServer = false
   namesThreads = false
   needsPreload = false
@@ -275,6 +280,7 @@ class Tracer {
         : `Could not resolve: "${one.specifier}"`
       this.#errors.push({ text: `${displayPath}:${at}: ${message}`, file: path })
     }
+    this.#addWasmInstances(path, source, isNeeded)
     if (/\bjsx(?:s|DEV)?_\w+\(/.test(source.code)) {
       const pragma = /@jsxImportSource\s+([^\s*]+)/.exec(text)?.[1]
       this.#addJsx(path, pragma ?? String(tsconfig?.options.jsxImportSource ?? 'react'))
@@ -286,6 +292,23 @@ class Tracer {
     this.#addReferencedPackages(source.code)
     for (const named of [...referencedPackagePaths(source.code), ...locatedPackages(source.code)])
       this.#addFromPackage(named, path)
+  }
+
+  /** An instance needs the modules that the WebAssembly itself imports. */
+  #addWasmInstances(from: string, { imports, code }: Source, isNeeded: boolean): void {
+    for (const one of imports) {
+      const file = this.resolved.get(`${from}\0${one.specifier}`)
+      if (!file?.endsWith('.wasm') || !importsInstance(code, one.specifier)) continue
+      const specifiers = specifiersOfWasm(file)
+      const missing = specifiers?.find(
+        specifier => !this.#import({ specifier, isRequire: false, isNeeded }, file, isNeeded),
+      )
+      if (specifiers !== undefined && missing === undefined) this.wasmInstances.add(file)
+      else if (isNeeded && one.isNeeded) {
+        const problem = specifiers ? `Could not resolve: "${missing}"` : 'not valid WebAssembly'
+        this.#errors.push({ text: `${relative(process.cwd(), file)}: ${problem}`, file })
+      }
+    }
   }
 
   #addReferenced(path: string): void {
@@ -333,6 +356,7 @@ class Tracer {
       // Not every file that a package brings is one that runs.
     }
     for (const one of imports) this.#import(one, path, false)
+    this.#addWasmInstances(path, { imports, code: text }, false)
     for (const named of conventionalPaths(text, this.#project)) this.#addAll(named)
     const isBound = isLocationDependent(text)
     const isLoader = loadsByName(text)

@@ -114,6 +114,8 @@ export class NodeLauncher {
     const loader = pathToFileURL(join(sandbox.binDir, nodeFileNames.loader))
     loader.searchParams.set('fnd', sandbox.fndPath)
     if (manifest.node?.commonJs) loader.searchParams.set('commonJs', '1')
+    if (manifest.platform === 'cloudflare') loader.searchParams.set('worker', '1')
+    for (const file of manifest.wasmInstances ?? []) loader.searchParams.append('instance', file)
     const argv = [
       path,
       headSizeFlag(requestHeadBytesMax),

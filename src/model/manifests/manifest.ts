@@ -54,6 +54,10 @@ export interface Manifest extends WithDroppedRule {
   readonly takes?: (typeof argumentKinds)[number]
   /** The platform whose globals and variables the code expects. */
   readonly platform?: 'lambda' | 'cloudflare'
+  /** The code expects Netlify's events, context and global. */
+  readonly netlify?: true
+  /** The `.wasm` files that an import instantiates. */
+  readonly wasmInstances?: readonly string[]
   /** `fetch` gets the client's address in `CF-Connecting-IP`. */
   readonly connectingIp?: true
   /** `fetch` may return a plain body with a `Content-Encoding`, for the runtime to compress. */
@@ -101,6 +105,7 @@ const flags = [
   'writable',
   'connectingIp',
   'encodesBody',
+  'netlify',
 ] as const
 
 export const manifestBytesMax = 64 * 1024
@@ -222,8 +227,14 @@ function functionFrom(fields: Record<string, unknown>): Manifest {
     ...(platform === 'lambda' || platform === 'cloudflare' ? { platform } : {}),
     ...(start === undefined ? {} : { start }),
     ...scriptFrom(fields),
+    ...(fields.wasmInstances !== undefined && { wasmInstances: wasmFrom(fields.wasmInstances) }),
     ...(fields.node !== undefined && { node: nodeSupportFrom(fields.node) }),
   }
+}
+
+function wasmFrom(value: unknown): readonly string[] {
+  if (isTexts(value) && value.every(entryPath)) return value
+  throw invalid('wasmInstances must be paths of files inside the bundle')
 }
 
 function nodeSupportFrom(value: unknown): NodeSupport {

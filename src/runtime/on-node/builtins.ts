@@ -17,8 +17,13 @@ export const builtins: Builtins = {
   stripAnsi: stripVTControlCharacters,
   sourceOf,
   newRequest,
-  // The responses of `fetch` and of `Response.redirect` have frozen headers.
-  isEditable: ({ url, status }) => !url && (status < 300 || status >= 400),
+  isEditable,
+}
+
+/** `fetch` and `Response.redirect` freeze the headers. `decoding-fetch.ts` may replace them. */
+function isEditable(response: Response): boolean {
+  const { url, status } = response
+  return Object.hasOwn(response, 'headers') || (!url && (status < 300 || status >= 400))
 }
 
 /** Some forms ask again in every call. */

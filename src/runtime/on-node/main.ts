@@ -1,6 +1,5 @@
 /** The program that runs a function on the host's Node. It adapts the runtime's forms to Node. */
 
-import { AsyncResource } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
 import type { Server } from 'node:http'
 import Module from 'node:module'
@@ -12,6 +11,7 @@ import { bundledPreload } from '../fixes/names.ts'
 import { awslambda } from '../platforms/lambda.ts'
 import { startRuntime } from '../start.ts'
 import { mainFileKey } from './compiler/protocol.ts'
+import { removeHeadersOfDecodedBodies } from './decoding-fetch.ts'
 import { interceptOwnPorts } from './own-ports.ts'
 import { serveCalls } from './server.ts'
 import { openTickets } from './tickets.ts'
@@ -25,6 +25,7 @@ const node: Engine = {
   prepare(interceptor, manifest) {
     Object.defineProperty(process, Symbol.for(mainFileKey), { get: () => mainFile })
     Object.assign(globalThis, { awslambda })
+    removeHeadersOfDecodedBodies()
     interceptor.installNode()
     if (manifest.listens === true) interceptOwnPorts(interceptor)
   },
@@ -55,15 +56,18 @@ function dropTls(server: Server): void {
   server.on('connection', socket => server.emit('secureConnection', socket))
 }
 
-/** Node emits the events of a request's body in the context of its connection, not of its call. */
+/**
+ * Node emits the events of a request's body in the context of its connection, not of its call. Only
+ * the call's id is restored for them, so the code's own `AsyncLocalStorage` keeps its store.
+ */
 function keepCallIds(server: Server): void {
   const emit = server.emit.bind(server) as (event: string, ...args: unknown[]) => boolean
   server.emit = (event: string, ...args: unknown[]) => {
     if (event === 'request' || event === 'upgrade') {
-      const call = new AsyncResource('fnd.call')
+      const callId = calls.ids.getStore() ?? ''
       for (const emitter of args.slice(0, 2) as EventEmitter[]) {
         const own = emitter.emit
-        emitter.emit = (...given) => call.runInAsyncScope(own, emitter, ...given)
+        emitter.emit = (...given) => calls.ids.run(callId, () => own.apply(emitter, given))
       }
     }
     return emit(event, ...args)

@@ -1,6 +1,6 @@
 /** Platform-specific globals, installed only on demand: other code would misdetect its platform. */
-import { readFileSync } from 'node:fs'
 import { waitUntil } from '../stopping.ts'
+import { installCloudflareGlobals } from './cloudflare-globals.ts'
 
 function lambda(): void {
   const { env } = process
@@ -16,41 +16,15 @@ export class WorkerEntrypoint {
   }
 }
 
-function cloudflare(): void {
-  // A cache may drop any entry at any time. This one keeps none.
-  const cache = {
-    match: async () => undefined,
-    put: async () => undefined,
-    delete: async () => false,
-  }
-  Object.assign(globalThis, { caches: { default: cache, open: async () => cache } })
-  Object.assign(Request.prototype, { cf: Object.freeze({}) })
-  const wait = (ms: number) => new Promise(resolve => setTimeout(resolve, ms))
-  Object.assign(globalThis, { scheduler: { wait } })
-  const timingSafeEqual = (a: Uint8Array, b: Uint8Array): boolean =>
-    require('node:crypto').timingSafeEqual(a, b)
-  Object.assign(crypto.subtle, { timingSafeEqual })
-}
-
-/** `cloudflare:workers`, and the imports of files that are not code. Only Bun has these. */
-export function installWorkerModules(): void {
+/** Only Bun has `cloudflare:workers`. */
+export function installWorkersModule(): void {
   const exports = { env: { ...process.env }, waitUntil, WorkerEntrypoint }
   Bun.plugin({
-    name: 'modules of Workers',
+    name: 'cloudflare:workers',
     setup(build) {
       build.module('cloudflare:workers', () => ({ loader: 'object', exports }))
-      build.onLoad({ filter: /\.(?:wasm|bin|html|sql)$/ }, ({ path }) => ({
-        loader: 'object',
-        exports: { default: moduleOf(path) },
-      }))
     },
   })
-}
-
-function moduleOf(path: string): unknown {
-  const bytes = readFileSync(path)
-  if (path.endsWith('.wasm')) return new WebAssembly.Module(bytes)
-  return path.endsWith('.bin') ? new Uint8Array(bytes).buffer : bytes.toString()
 }
 
 /** Makes `node:cluster` report a worker, since fnd's pool takes the role of the primary. */
@@ -61,4 +35,4 @@ export function becomeClusterWorker(): void {
   Object.assign(require('node:cluster'), role)
 }
 
-export const installPlatform = { lambda, cloudflare }
+export const installPlatform = { lambda, cloudflare: installCloudflareGlobals }

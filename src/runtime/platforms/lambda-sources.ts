@@ -49,7 +49,7 @@ function readsOnlyRecords(code: string): boolean {
   if (first.startsWith('{')) return new RegExp(onlyRecords).test(first)
   const event = String.raw`(?<![\w$]|\w\.)${first}\b`
   const reads = new RegExp(
-    String.raw`${event}\??\.Records\b|${onlyRecords} = ${event}|\bprocessPartialResponse\w*\(${event}`,
+    String.raw`${event}\??\.Records\b|${onlyRecords} = ${event}|\bprocessPartialResponse\w*\)?\(${event}`,
     'g',
   )
   const body = code.slice(head.length).replace(/^\s*(?:console|logger)\.\w+\(.*\);$/gm, '')

@@ -6,8 +6,10 @@ import type { Call } from '../call.ts'
 import { encodeResponse, encodeValue } from '../encode.ts'
 import { isRequestListener } from '../node.ts'
 import { documentIn, finalFailureResponse, queuedCallOf, retryResponse } from '../queued.ts'
+import { allowsBody } from '../responses.ts'
 import { httpEventOf, routesOf } from './lambda-http.ts'
 import { arnOf, directEventOf, reportsFailure, sqsEventOf, takesSqs } from './lambda-sources.ts'
+import { addNetlifyFields, isNetlify } from './netlify.ts'
 
 type Env = Readonly<Record<string, string>>
 type Context = Record<string, unknown>
@@ -74,6 +76,7 @@ export function lambdaCaller(handler: LambdaHandler, env: Env): (call: Call) => 
     } else event = await directEventOf(call, queued)
     if (event === undefined) return encodeResponse(finalFailureResponse(notText))
     const context = contextOf(call, env)
+    if (isHttp && isNetlify()) addNetlifyFields(event as object, context, call.url ?? rootUrl)
     if (handler[streams] === true)
       return encodeResponse(await invokeStreaming(handler, event, context))
     const value = await invoke(handler, event, context)
@@ -179,7 +182,7 @@ function responseOf(result: LambdaResponse): Response {
     throw new TypeError('body must be a string: use JSON.stringify')
   }
   const statusCode = Number(result.statusCode)
-  const hasBody = statusCode !== 204 && statusCode !== 304
+  const hasBody = allowsBody(statusCode)
   const content = isBase64Encoded ? Buffer.from(body ?? '', 'base64') : body
   return new Response(hasBody ? content : null, { status: statusCode, headers: headersOf(result) })
 }
@@ -207,8 +210,13 @@ async function invokeStreaming(
   })
   await Promise.race([begun, done.then(() => begun)])
   const result = stream[prelude] ?? { headers: { 'content-type': type } }
-  return new Response(Readable.toWeb(stream) as unknown as ReadableStream, {
-    status: Number(result.statusCode ?? 200),
-    headers: headersOf(result),
-  })
+  return streamedResponse(Readable.toWeb(stream) as unknown as ReadableStream, result)
+}
+
+function streamedResponse(body: ReadableStream, result: LambdaResponse): Response {
+  const init = { status: Number(result.statusCode ?? 200), headers: headersOf(result) }
+  if (allowsBody(init.status)) return new Response(body, init)
+  // The handler may wait until its output has been read. Its errors have been logged already.
+  body.pipeTo(new WritableStream()).catch(() => undefined)
+  return new Response(null, init)
 }

@@ -82,12 +82,18 @@ test.each<[string, Files]>([
   ['import.meta.dir in a.mjs', { 'a.mjs': 'f(import.meta.dir)' }],
   ['Deno.serve in a.mjs', { 'a.mjs': 'Deno.serve(f)' }],
   ['WebSocketPair in a.mjs', { 'a.mjs': 'f(new WebSocketPair())' }],
+  ['HTMLRewriter in a.mjs', { 'a.mjs': 'f(new HTMLRewriter())' }],
+  [
+    'the import of "./b.wasm" in a.mjs',
+    { 'a.mjs': `import b from './b.wasm'; f(b)`, 'b.wasm': '' },
+  ],
   ['addEventListener("fetch") in a.mjs', { 'a.mjs': `addEventListener('fetch', f)` }],
 ])('Node lacks %s', (lacks, files) => expect(supportOf(files)?.lacks).toBe(lacks))
 
 test.each<[string, Files]>([
   ['a string', { 'a.mjs': "f('Bun.file', `Bun`, `Bun.serve()`, /Bun./)" }],
   ['a comment or a type', { 'a.ts': '// Bun.file\nexport let a: Bun.Server<1>' }],
+  ['a class of that name', { 'a.mjs': 'class HTMLRewriter {}; f(new HTMLRewriter())' }],
   ['a property', { 'a.mjs': 'f(menu.Bun.price)' }],
   ['a check for the runtime', { 'a.mjs': `f(typeof Bun === 'undefined' ? 1 : Bun.version)` }],
   ['a fallback', { 'a.mjs': 'f(import.meta.dir ?? import.meta.dirname, import.meta.env?.A)' }],

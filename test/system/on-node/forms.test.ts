@@ -1,9 +1,10 @@
 /** Every form gives the same response on Node as on the embedded runtime. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import type { Fnd } from '../../e2e/fnd.ts'
-import { deployFiles } from '../../e2e/project.ts'
+import { command, deployFiles } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 import { type Form, forms } from './forms.ts'
+import { platformForms, statusHandlers } from './platform-forms.ts'
 import { nodeSpecs, startWithNode } from './servers.ts'
 
 setDefaultTimeout(180_000)
@@ -30,7 +31,9 @@ describe.each([undefined, ...nodeSpecs])('%p', spec => {
   })
   afterAll(() => fnd[Symbol.asyncDispose]())
 
-  const fitting = Object.entries(forms).filter(([, form]) => spec || !form.isOnlyForNode)
+  const fitting = Object.entries({ ...forms, ...platformForms }).filter(
+    ([, form]) => spec || !form.isOnlyForNode,
+  )
   test.each(fitting)('%s', async (_, form) => {
     const name = `f${++count}`
     // The newest undici does not load on Node 20.
@@ -50,6 +53,16 @@ describe.each([undefined, ...nodeSpecs])('%p', spec => {
     const command = await Bun.file(`/proc/${instance?.pid}/cmdline`).text()
     expect(command.includes('fnd-runtime.mjs')).toBe(spec !== undefined)
     await fnd.api('DELETE', `/v2/fns/${fn.id}`)
+  })
+
+  test.each(Object.entries(statusHandlers))('%s responds without a body', async (_, code) => {
+    const flags = ['--name', `f${++count}`, '--runtime', spec ? 'node' : 'embedded']
+    const url = await deployFiles(fnd, { 'status.mjs': code }, 'status.mjs', ...flags)
+    for (const status of [204, 205, 304, 200]) {
+      const response = await fetch(url, { headers: { status: String(status) } })
+      expect([response.status, await response.text()]).toEqual([status, status > 200 ? '' : 'body'])
+    }
+    await command(fnd, 'fns', 'delete', `default/f${count}`)
   })
 
   test("a Worker's queue handler gets a queued call", async () => {

@@ -5,6 +5,7 @@ import {
   makeKeyPair,
 } from '../../../src/cluster/join/certificates.ts'
 import type { Files } from '../../e2e/project.ts'
+import { wasmPackFiles } from '../../runtime/on-node/programs.ts'
 
 export interface Form {
   /** The first file is deployed. */
@@ -104,6 +105,22 @@ const handlers: Record<string, Form> = {
     text: 'from the origin',
     headers: { 'set-cookie': 'a=1\nb=2' },
   },
+  'a fetch handler that copies compressed responses': {
+    files: {
+      'main.mjs': `import { createServer } from 'node:http'
+        import { brotliCompressSync } from 'node:zlib'
+        const packed = brotliCompressSync('from the origin '.repeat(50))
+        const headers = { 'content-encoding': 'br', 'content-length': packed.length, a: 'b' }
+        const origin = createServer((_, res) => res.writeHead(200, headers).end(packed)).listen(0)
+        export default { async fetch() {
+          const fetched = (await fetch('http://localhost:' + origin.address().port)).clone()
+          const copy = new Response(fetched.body, fetched)
+          return new Response(await copy.text(), { headers: copy.headers })
+        } }`,
+    },
+    text: 'from the origin '.repeat(50),
+    headers: { a: 'b' },
+  },
   "a fetch handler that returns undici's response": {
     files: {
       'main.mjs': `import { Response } from 'undici'
@@ -198,6 +215,25 @@ const servers: Record<string, Form> = {
     `const app = require('express')().get('/below', (_, res) => res.send('fine'))
     if (require.main === module) app.listen(3000)`,
   ),
+  "a server whose events need the code's AsyncLocalStorage": {
+    files: {
+      'main.js': `const store = new (require('node:async_hooks').AsyncLocalStorage)()
+        require('node:http').createServer((req, res) => store.run('order 17', () => {
+          req.on('own', () => res.end(store.getStore()))
+          setTimeout(() => req.emit('own'))
+          res.on('finish', () => store.getStore() ?? process.exit(1))
+        })).listen(3000)`,
+    },
+    text: 'order 17',
+  },
+  'Express in a TypeScript ES module': {
+    files: {
+      'main.ts': `import express from 'express'
+        export default express().get('/', (_, res) => res.send('fine' as string))`,
+      'package.json': '{"type":"module"}',
+    },
+    text: 'fine',
+  },
   'an exported Koa app': fine(
     'main.mjs',
     `import Koa from 'koa'
@@ -387,6 +423,13 @@ const compiled: Record<string, Form> = {
       'jsconfig.json': '{"compilerOptions":{"paths":{"@/*":["./*"]}}}',
     },
     text: 'fine',
+  },
+  "wasm-pack's default output": {
+    files: {
+      'main.mjs': `import { twice } from './pkg/maths.js'\nexport default () => [twice(21)]`,
+      ...wasmPackFiles,
+    },
+    text: '[42]',
   },
   JSX: {
     files: {

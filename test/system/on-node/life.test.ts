@@ -54,8 +54,8 @@ describe.each(nodeSpecs)('%s', spec => {
       child: true,
       traces: ['undefined', ''],
     })
-    if (spec === 'nodejs=20') expect(major).toBe(20)
-    else expect(major).toBeGreaterThanOrEqual(24)
+    if (spec === 'nodejs') expect(major).toBeGreaterThanOrEqual(26)
+    else expect(spec).toStartWith(`nodejs=${major}`)
   })
 
   test.each([

@@ -2,8 +2,11 @@
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { condaBinDir } from '../conda.ts'
 
-/** Node 20 has only asynchronous module hooks, and the newest has deprecated those. */
-export const nodeSpecs = ['nodejs=20', 'nodejs']
+/**
+ * Node 20 has only asynchronous module hooks, and the newest has deprecated those.
+ * The two between them have synchronous hooks with faults. Ubuntu 26.04 ships such a version.
+ */
+export const nodeSpecs = ['nodejs=20', 'nodejs=22.22.2', 'nodejs=24.10', 'nodejs']
 
 /** `spec` names conda-forge's package; without one, the server has no Node at all. */
 export async function startWithNode(spec: string | undefined, fnd = new Fnd(patient)) {

@@ -6,38 +6,54 @@
 import { readFileSync } from 'node:fs'
 import { dirname, extname, isAbsolute } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { withTscHelpers } from './helpers.ts'
-import { withInterop } from './interop.ts'
+import { applyEdits } from './edits.ts'
+import { linkModule } from './link.ts'
 import { isDeclaredEsm } from './module-type.ts'
 import type { CompiledModule, CompileOptions, CompileRequest, CompileResponse } from './protocol.ts'
-import { compiledExtensions, isSource, mainFileCode } from './protocol.ts'
+import { compiledExtensions, isSource } from './protocol.ts'
+import { type Transpiled, transpile } from './transpile.ts'
 
-async function respond({ specifier, from, ...options }: CompileRequest): Promise<CompileResponse> {
-  const file = resolve(specifier, from)
-  if (file === undefined) return { modules: {} }
+function respond({ file, ...options }: CompileRequest): CompileResponse {
   const modules: Record<string, CompiledModule> = {}
-  const files = new Set([file].filter(isSource))
+  const files = new Set([file])
   for (const path of files) {
-    modules[path] = await compile(path, options).catch(error => ({
-      error: describeFailure(path, error),
-      imports: {},
-    }))
+    modules[path] = orFailure(path, () => describe(path, options))
     for (const imported of Object.values(modules[path].imports))
       if (isSource(imported)) files.add(imported)
   }
-  return { file, modules }
+  const transpiled = transpile([...files].filter(path => modules[path]?.format !== undefined))
+  for (const [path, module] of Object.entries(modules)) {
+    const result = transpiled.get(path)
+    if (result instanceof Error) modules[path] = { error: result.message, imports: {} }
+    else if (result !== undefined)
+      modules[path] = orFailure(path, () => withCode(path, module, result, options))
+  }
+  return modules
+}
+
+/** The error is thrown when Node loads the file, which it may never do. */
+function orFailure(file: string, make: () => CompiledModule): CompiledModule {
+  try {
+    return make()
+  } catch (error) {
+    const [first = error] = error instanceof AggregateError ? error.errors : []
+    const { message, position } = first as BuildMessage
+    const at = position ? `:${position.line}:${position.column}` : ''
+    return { error: `${file}${at}: ${message}`, imports: {} }
+  }
 }
 
 /** Undefined for a missing module, and for one that is built into Bun. */
 function resolve(specifier: string, from: string): string | undefined {
   try {
-    return [Bun.resolveSync(specifier, dirname(from))].find(isAbsolute)
+    return [Bun.resolveSync(specifier.replace(/\?module$/, ''), dirname(from))].find(isAbsolute)
   } catch {
     return undefined
   }
 }
 
-async function compile(file: string, options: CompileOptions): Promise<CompiledModule> {
+/** Everything but the code. A file without a format needs no compiling. */
+function describe(file: string, options: CompileOptions): CompiledModule {
   const { specifiers, exports, isEsm } = scan(file)
   const imports: Record<string, string> = {}
   for (const specifier of specifiers) {
@@ -46,19 +62,25 @@ async function compile(file: string, options: CompileOptions): Promise<CompiledM
   }
   if (!isEsm && !compiledExtensions.includes(extname(file))) return { imports }
   const staysEsm = isEsm && options.kind === 'import' && !becomesCommonJs(file, options)
-  const format = staysEsm ? 'module' : 'commonjs'
-  const { code, map } = await build(file, format)
-  const needsInterop = (specifier: string) => !isEsModule(imports[specifier], options)
-  const adapted =
-    format === 'module'
-      ? withInterop(withMainCheck(code, file), {
-          needsInterop,
-          unwrapsDefault: !isDeclaredEsm(file),
-        })
-      : code
-  const url = `data:application/json;base64,${Buffer.from(map).toString('base64')}`
-  const whole = `${withTscHelpers(adapted)}\n//# sourceMappingURL=${url}\n`
-  return { code: whole, format, exports, imports }
+  return { format: staysEsm ? 'module' : 'commonjs', exports, imports }
+}
+
+function withCode(
+  file: string,
+  module: CompiledModule,
+  transpiled: Transpiled,
+  options: CompileOptions,
+): CompiledModule {
+  const changes = linkModule(transpiled.code, {
+    file,
+    format: module.format ?? 'commonjs',
+    isEsModule: specifier => isEsModule(module.imports[specifier], options),
+    isDeclaredEsm: isDeclaredEsm(file),
+  })
+  const { code, mappings } = applyEdits(transpiled, changes)
+  const map = { version: 3, names: [], mappings, sources: [pathToFileURL(file).href] }
+  const url = `data:application/json;base64,${Buffer.from(JSON.stringify(map)).toString('base64')}`
+  return { ...module, code: `${code}\n//# sourceMappingURL=${url}\n` }
 }
 
 function becomesCommonJs(file: string, { commonJs }: CompileOptions): boolean {
@@ -82,7 +104,7 @@ function scan(file: string): { specifiers: string[]; exports: string[]; isEsm: b
 
 /** True for a module that is built into Node, too. */
 function isEsModule(file: string | undefined, options: CompileOptions): boolean {
-  if (file === undefined) return true
+  if (file === undefined || file.endsWith('.wasm')) return true
   if (/\.(?:json|node|cjs)$/.test(file) || becomesCommonJs(file, options)) return false
   if (!isSource(file) && isDeclaredEsm(file)) return true
   try {
@@ -93,34 +115,4 @@ function isEsModule(file: string | undefined, options: CompileOptions): boolean 
   }
 }
 
-async function build(file: string, format: 'module' | 'commonjs') {
-  const { outputs } = await Bun.build({
-    entrypoints: [file],
-    target: 'node',
-    format: format === 'module' ? 'esm' : 'cjs',
-    external: ['*'],
-    sourcemap: 'external',
-    // Otherwise this process's value would be inlined.
-    define: { 'process.env.NODE_ENV': 'process.env.NODE_ENV' },
-  })
-  const [code = '', mapText = ''] = await Promise.all(outputs.map(one => one.text()))
-  const { version, names, mappings } = JSON.parse(mapText)
-  const sources = [pathToFileURL(file).href]
-  return { code, map: JSON.stringify({ version, names, mappings, sources }) }
-}
-
-/** Bun compiles `import.meta.main` to an expression that is true in every ES module. */
-function withMainCheck(code: string, file: string): string {
-  return code.replace(
-    /__require\.main (==|!=) __require\.module/g,
-    (_, operator) => `${mainFileCode} ${operator} ${JSON.stringify(file)}`,
-  )
-}
-
-function describeFailure(file: string, error: unknown): string {
-  const [first = error] = error instanceof AggregateError ? error.errors : []
-  const { message, position } = first as BuildMessage
-  return `${file}${position ? `:${position.line}:${position.column}` : ''}: ${message}`
-}
-
-await Bun.write(Bun.stdout, JSON.stringify(await respond(JSON.parse(process.argv[2] ?? ''))))
+await Bun.write(Bun.stdout, JSON.stringify(respond(JSON.parse(process.argv[2] ?? ''))))

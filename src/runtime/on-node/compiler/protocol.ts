@@ -13,9 +13,7 @@ export interface CompileOptions {
 }
 
 export interface CompileRequest extends CompileOptions {
-  /** An absolute path, or what the file `from` imports. */
-  readonly specifier: string
-  readonly from: string
+  readonly file: string
 }
 
 export interface CompiledModule {
@@ -30,12 +28,8 @@ export interface CompiledModule {
   readonly imports: Readonly<Record<string, string>>
 }
 
-export interface CompileResponse {
-  /** Absent if there is no such module. */
-  readonly file?: string
-  /** That file and the sources that it imports, by their paths. */
-  readonly modules: Readonly<Record<string, CompiledModule>>
-}
+/** The requested file and the sources that it imports, by their paths. */
+export type CompileResponse = Readonly<Record<string, CompiledModule>>
 
 /** The registered symbol under which `process` has the path of the function's main module. */
 export const mainFileKey = 'fnd.mainFile'
