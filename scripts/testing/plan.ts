@@ -185,6 +185,8 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'long/forms',
     'functions/languages',
     'functions/packages',
+    'functions/handler-life',
+    'functions/own-process',
     'shared/apps',
   ],
   status: ['cluster/status'],

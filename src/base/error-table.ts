@@ -109,7 +109,7 @@ const fn = {
     status: 504,
     message:
       'Container initialization timed out, please ensure you are using the latest fdk / format and check the logs',
-    help: 'It did not listen within `FND_HOT_START_TIMEOUT_MSECS`. Check that it listens, and shorten its start or raise the limit.',
+    help: 'It did not listen in time. Check that it listens, and shorten its start or raise `--start-timeout`.',
   },
   'bundle-not-found': {
     status: 404,

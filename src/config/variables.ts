@@ -435,8 +435,8 @@ const functions = {
   },
   FND_HOT_START_TIMEOUT_MSECS: {
     aliases: ['FN_HOT_START_TIMEOUT_MSECS'],
-    default: '5000',
-    help: 'milliseconds until a new instance must listen',
+    default: '10000',
+    help: 'milliseconds until a new instance of a function must listen, unless it has a `--start-timeout`',
     exceeded: '504',
   },
   FND_MAX_STARTS: {

@@ -96,6 +96,11 @@ export function memoryLimitMbOf({ memoryMb, hasNoMemoryLimit }: FnSpec): number 
   return hasNoMemoryLimit ? Number.POSITIVE_INFINITY : memoryMb
 }
 
+/** The time that a function has to start. `serverMs` is the server's setting. */
+export function functionStartMsOf({ service }: FnSpec, serverMs: number): number {
+  return service?.startTimeoutS === undefined ? serverMs : service.startTimeoutS * 1000
+}
+
 /** A spec with what the steps of `start/steps.ts` have added for one start. */
 export interface StartSpec extends FnSpec {
   readonly purpose: Purpose
@@ -237,6 +242,8 @@ export interface Instance {
   connect(limits: ExchangeLimits): Exchanger
   /** Present where calls that the instance has not begun can be recalled. */
   readonly tickets?: Tickets | undefined
+  /** Whether fnd's runtime knows the handlers; see `endQuery`. */
+  readonly answersEndQueries?: boolean
   readonly tcp?: TcpPorts | undefined
   /** The code is an HTTP server with routes of its own, and not a function's handler. */
   readonly servesHttp?: boolean

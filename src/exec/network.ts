@@ -4,7 +4,7 @@ export interface InstanceNetwork {
   /** Whether a container must be added before it starts, which requires a holder of its network. */
   readonly needsHolder: boolean
   /** Must be called before the process runs any of the app's code. Throws a system error. */
-  addProcess(uid: number, note: Note): NetworkedProcess | undefined
+  addProcess(uid: number, note: Note, hostName: string): NetworkedProcess | undefined
   /** Takes the container's network, or the reason why fnd cannot enter it. */
   addContainer(network: ContainerNetwork | string): Disposable | undefined
   /** Sets where the refused connections of the container are reported. */
@@ -12,7 +12,7 @@ export interface InstanceNetwork {
 }
 
 export interface NetworkedProcess extends Disposable {
-  /** The file to mount at /etc/hosts; undefined for that of the host. */
+  /** The file to mount at /etc/hosts, which has the process's host name; undefined for none. */
   readonly hostsFile: string | undefined
   /** Closes a port of the process on 127.0.0.1 to other apps. */
   addPort(port: number): void

@@ -107,6 +107,7 @@ export type InstanceEvent = {
   | { readonly kind: 'cut-off'; readonly cutOff: CutOff }
   | { readonly kind: 'overdue'; readonly callId: string; readonly isCancelled: boolean }
   | { readonly kind: 'interrupted'; readonly callId: string; readonly reason: string }
+  | { readonly kind: 'call-stopped'; readonly callId: string; readonly reason: string }
   | { readonly kind: 'out-of-files'; readonly limit: number }
   /** Takes the place of `start-failed` or `gone`. `isLast`: all its replicas have finished too. */
   | { readonly kind: 'finished'; readonly isLast: boolean }

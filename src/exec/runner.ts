@@ -24,7 +24,7 @@ import { type CallEnd, endOf, errorOfFailure } from './calls/call-end.ts'
 import { CallList } from './calls/call-list.ts'
 import { DeadlineFormatter } from './calls/deadline-header.ts'
 import { dropCall } from './calls/drop-call.ts'
-import { cutOff, markInterrupted, waitBeforeEviction } from './calls/interruption.ts'
+import { cutOff, markInterrupted, reportStop, waitBeforeEviction } from './calls/interruption.ts'
 import { Pins, pollTimeoutMs } from './calls/pins.ts'
 import { errorOfResponse } from './calls/response-error.ts'
 import { Streams } from './calls/streams.ts'
@@ -34,7 +34,7 @@ import { InstanceChecks } from './instances/instance-checks.ts'
 import { IsolatedSpecs } from './instances/isolated.ts'
 import { type InstanceLifecycle, unitOf } from './instances/lifecycle.ts'
 import { PoolRepair } from './instances/pool-repair.ts'
-import { asServiceError, stoppedError } from './instances/service-error.ts'
+import { asStartErrorOf, stoppedError } from './instances/service-error.ts'
 import { Sweeper } from './instances/sweeper.ts'
 import { type CallEffect, ManagedPool, type ManagedPoolOptions } from './managed-pool.ts'
 import type { NodeMemory } from './memory/node-memory.ts'
@@ -255,6 +255,11 @@ export class Runner {
     this.#cancel(call, () => new FndError('client-gone'))
   }
 
+  dismissCaller(call: ActiveCall): void {
+    if (call.respondedMs === 0)
+      this.#guard(call, () => this.#fail(call, new FndError('client-gone')))
+  }
+
   #assign(call: ActiveCall, id: InstanceId, nowMs: number): void {
     call.slot = id
     if (call.request.confirm === undefined || call.wasRecalled) this.#start(call, id, nowMs)
@@ -275,9 +280,11 @@ export class Runner {
       return this.pool.applyEffectsSoon()
     }
     const hasNoHttp = running.instance?.tcp?.refusesCalls
-    if (hasNoHttp || (!call.wasRecalled && call.request.tryStart?.(call) === false)) {
+    const isMoved = !hasNoHttp && !call.wasRecalled && call.request.tryStart?.(call) === false
+    if (hasNoHttp || isMoved || call.isAbandoned) {
       this.#slots.release(id, 0, 'keep', nowMs)
-      this.#refuse(call, new FndError(hasNoHttp ? 'private-port-only' : 'call-moved'))
+      const code = isMoved ? 'call-moved' : 'client-gone'
+      this.#refuse(call, new FndError(hasNoHttp ? 'private-port-only' : code))
       return this.pool.applyEffectsSoon()
     }
     call.running = running
@@ -292,7 +299,6 @@ export class Runner {
       `fn-call-id: ${call.id}\r\n` +
       `fn-deadline: ${this.#deadlines.format(this.#options.clock.nowMs() + timeoutMs)}\r\n`
     call.exchange = call.send(client, fndHeaders)
-    if (call.isAbandoned) call.exchange.abort('aborted')
   }
 
   /** The response head arrived. Any status but 200 is a failure, and its body is discarded. */
@@ -335,17 +341,22 @@ export class Runner {
     // A proxy inside the instance goes on sending errors while the server behind it hangs.
     if (outcome === 200 && call.status < 500 && call.webSocket !== 'open') running.servedMs = nowMs
     this.#options.instances.end(running.name, call.id)
-    this.#options.calls.released(call, outcome)
+    const isUnread = outcome === 200 && call.runsWithoutCaller
+    this.#options.calls.released(call, isUnread ? 'client-gone' : outcome)
     // The instance of a session takes several calls at a time, whatever its setting says.
     const concurrency = call.request.pin?.kind === 'session' ? Infinity : call.spec.concurrency
-    let verdict = verdictOf(outcome, concurrency, call.respondedMs > 0)
+    let verdict = verdictOf(outcome, concurrency, call.respondedMs > 0 && !call.runsWithoutCaller)
+    if (outcome === 'client-gone' && !call.leavesInstanceBusy) verdict = 'keep'
     if (verdict === 'unfit' && running.instance?.recheck !== undefined) {
       running.instance.recheck(call.spec.timeoutMs)
       verdict = 'keep'
     }
     // An instance that got calls early is judged by its start check, and not by those calls.
     if (running.instance === null) verdict = 'keep'
-    if (verdict === 'unfit') running.isUnfit = true
+    if (verdict === 'unfit') {
+      running.isUnfit = true
+      reportStop(call, this.#options.instances)
+    }
     if (outcome === 'timed-out') running.hasBlockedSeveral ||= this.#slots.blocksSeveral(running.id)
     // The lifetime of a stream must not distort the estimate of run time.
     const runMs = call.isStream ? 0 : call.phases(nowMs).runMs
@@ -374,7 +385,7 @@ export class Runner {
     const detail =
       effect.detail ?? (code === 'busy' ? this.#lifecycle.describeFetch(call.spec) : undefined)
     const error = new FndError(code, { detail })
-    this.#refuse(call, call.spec.isService ? asServiceError(error) : error)
+    this.#refuse(call, asStartErrorOf(call.spec, error))
   }
 
   /** Runs a step of one call. Undefined after a bug. */

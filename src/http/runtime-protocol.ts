@@ -32,6 +32,13 @@ export interface CallMetadata {
   readonly outer?: readonly string[] | undefined
 }
 
+/**
+ * An end query is a request with this value in place of a ticket, and with the id of an earlier
+ * call. The runtime responds when the handler of that call has ended. The path matters only for
+ * servers that have no fallback for unknown routes.
+ */
+export const endQuery = { ticket: 'end', path: '/.fnd/call-end' } as const
+
 /** Holds the handler's status, unless that is 200. */
 export const statusHeader = 'fn-http-status'
 

@@ -5,6 +5,8 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { CutOff, InstanceEvent, InstanceObserver } from '../exec/observers.ts'
 import type { CallOutput } from './local/output.ts'
 
+type EndedCall = Extract<InstanceEvent, { kind: 'interrupted' | 'call-stopped' }>
+
 export class InstanceWatch implements InstanceObserver {
   readonly #output: CallOutput
   readonly #log: Logger
@@ -78,15 +80,10 @@ export class InstanceWatch implements InstanceObserver {
       case 'cut-off':
         return this.#warn(about, describeCutOff(event.cutOff))
       case 'overdue':
-        return this.#warn(
-          about,
-          `replacing the instance to stop the queued call ${event.callId}, which ` +
-            (event.isCancelled
-              ? 'was cancelled'
-              : 'has exceeded its time limit; raise --async-timeout if it needs longer'),
-        )
+        return this.#warn(about, describeOverdue(event.callId, event.isCancelled))
       case 'interrupted':
-        return this.#warn(about, `interrupting the call ${event.callId}, because ${event.reason}`)
+      case 'call-stopped':
+        return this.#noteEndedCall(about, event)
       case 'out-of-files':
         return this.#warn(
           about,
@@ -103,6 +100,14 @@ export class InstanceWatch implements InstanceObserver {
     }
   }
 
+  #noteEndedCall(about: { readonly instance: string }, { kind, callId, reason }: EndedCall): void {
+    if (kind === 'interrupted')
+      return this.#warn(about, `interrupting the call ${callId}, because ${reason}`, callId)
+    // Callers can cause this at will, so it stays out of the server's log.
+    const text = `stopping the instance, because the call ${callId} ${reason}`
+    this.#output.note(about.instance, text, callId)
+  }
+
   #noteExit(instanceId: string, spec: FnSpec, reason: string): void {
     // A service is meant to stay up, so any exit that fnd has not asked for is worth a line.
     const mayBeRegular = this.#stopping.delete(instanceId) || !spec.isService
@@ -112,9 +117,9 @@ export class InstanceWatch implements InstanceObserver {
   }
 
   /** Writes to the server's log and to the function's. */
-  #warn(about: { readonly instance: string }, text: string): void {
+  #warn(about: { readonly instance: string }, text: string, callId?: string): void {
     this.#log.warn(about, text)
-    this.#output.note(about.instance, text)
+    this.#output.note(about.instance, text, callId)
   }
 }
 
@@ -127,11 +132,18 @@ const cutOffReasons = {
   shutdown: 'fnd is stopping, and FND_DRAIN_TIMEOUT has passed',
 }
 
+function describeOverdue(callId: string, isCancelled: boolean): string {
+  const why = isCancelled
+    ? 'was cancelled'
+    : 'has exceeded its time limit; raise --async-timeout if it needs longer'
+  return `replacing the instance to stop the queued call ${callId}, which ${why}`
+}
+
 function describeCutOff({ tasks, afterMs, cause }: CutOff): string {
   const time = `${Math.round(afterMs / 100) / 10} s`
   const what =
     tasks === 0
       ? `killed the instance ${time} after SIGTERM`
-      : `stopped the instance after ${time} with unfinished waitUntil tasks (${tasks})`
+      : `stopped the instance after ${time} with unfinished handlers or waitUntil tasks (${tasks})`
   return `${what}; ${cutOffReasons[cause]}`
 }

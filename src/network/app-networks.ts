@@ -119,7 +119,7 @@ export class AppNetworks implements Disposable {
     this.direct.expect(spec)
     const appNetwork: InstanceNetwork = {
       needsHolder: isContainer && (ports.hasPortsFor(spec) || (mayHaveFirewall && usesFirewall())),
-      addProcess: (uid, note) => this.#addProcess(spec, uid, note),
+      addProcess: (uid, note, hostName) => this.#addProcess(spec, uid, note, hostName),
       addContainer: network => this.#addContainer(spec, network, onRefusal),
       reportTo: note => {
         noteOfContainer = note
@@ -156,11 +156,16 @@ export class AppNetworks implements Disposable {
     this.firewall[Symbol.dispose]()
   }
 
-  #addProcess(spec: StartSpec, uid: number, note: Note): NetworkedProcess | undefined {
+  #addProcess(
+    spec: StartSpec,
+    uid: number,
+    note: Note,
+    hostName: string,
+  ): NetworkedProcess | undefined {
     const app = this.#appOf(spec)
     this.firewall.table()?.assign(this.hostAccess, this.hostAccess.fndPorts())
     using resources = new DisposableStack()
-    const process = resources.use(app?.addProcess(uid))
+    const process = resources.use(app?.addProcess(uid, hostName))
     if (process === undefined) return undefined
     resources.use(this.firewall.refusals?.watchProcess(uid, this.hostAccess.reporterOf(spec, note)))
     const added = resources.move()

@@ -69,6 +69,8 @@ export class LocalApp implements Disposable {
   /** Undefined until the app has had a process here. */
   #hostPorts: NamedPorts | undefined
   #hasHostsFile = false
+  /** The host names of its processes. Names are reused, so the set stays small. */
+  readonly #hostNames = new Set<string>()
   #view: AppView
 
   constructor(deps: LocalAppDeps, view: AppView) {
@@ -96,17 +98,19 @@ export class LocalApp implements Disposable {
   }
 
   /** Throws a system error. */
-  addProcess(uid: number): Omit<NetworkedProcess, 'watchSenders'> {
+  addProcess(uid: number, hostName = 'localhost'): Omit<NetworkedProcess, 'watchSenders'> {
     const { table, hostsFile } = this.#deps
     using adding = new DisposableStack()
     const process = { uid }
     this.#processes.add(process)
     adding.defer(() => this.#remove(this.#processes, process))
     this.#admit(process)
+    const isNewName = hostName !== 'localhost' && !this.#hostNames.has(hostName)
+    if (isNewName) this.#hostNames.add(hostName)
     if (this.#hostPorts === undefined) {
       this.#hostPorts = this.#namedPortsIn(table, run => run())
       this.#updateHostNames()
-    }
+    } else if (isNewName) this.#attempt(() => this.#writeHostsFile())
     const resources = adding.move()
     return {
       hostsFile: this.#hasHostsFile ? hostsFile : undefined,
@@ -232,19 +236,25 @@ export class LocalApp implements Disposable {
 
   #updateHostNames(): void {
     if (this.#hostPorts === undefined) return
-    const { table, hostsFile } = this.#deps
-    const { names, hosts } = this.#view
+    const { table } = this.#deps
+    const { names } = this.#view
     this.#attempt(() => {
       table.assign(
         this,
         names.map(({ host }) => ({ set: 'address_labels', key: [host], value: this.#label })),
       )
       this.#hostPorts?.update(names)
-      const addresses = new Map(names.map(({ name, host }) => [name, host]))
-      writeHostsFile(hostsFile, withNames(hosts, addresses))
-      this.#hasHostsFile = true
+      this.#writeHostsFile()
     })
     this.#attempt(() => this.#hostPorts?.updateGate())
+  }
+
+  #writeHostsFile(): void {
+    const { names, hosts } = this.#view
+    const addresses = new Map(names.map(({ name, host }) => [name, host]))
+    for (const name of this.#hostNames) if (!addresses.has(name)) addresses.set(name, '127.0.0.1')
+    writeHostsFile(this.#deps.hostsFile, withNames(hosts, addresses))
+    this.#hasHostsFile = true
   }
 
   #updateContainerNames(container: LocalContainer): void {

@@ -1,6 +1,7 @@
 /** Wires the execution of functions on this node: drivers, the instance pool and call output. */
 
 import { join } from 'node:path'
+import { FndError } from '../base/errors.ts'
 import type { IdSource } from '../base/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { systemClock } from '../base/time/clock.ts'
@@ -18,6 +19,7 @@ import { availableCores, Cores, openFilesHardMax } from '../exec/host/host.ts'
 import { openHostMemory } from '../exec/host/host-memory.ts'
 import { KeptTrials } from '../exec/instances/kept-trials.ts'
 import { extraCallsMaxFor } from '../exec/instances/open-files.ts'
+import { asStartErrorOf } from '../exec/instances/service-error.ts'
 import { postponeTrial, type TryStart, tryStart } from '../exec/instances/trial.ts'
 import { CallCounter, Invocations } from '../exec/invocations.ts'
 import { bothObservers, type CallObserver } from '../exec/observers.ts'
@@ -111,6 +113,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     await ProcessDriver.open({
       dataDir,
       config: config.exec,
+      nodeId: () => store.identity.nodeId,
       requestHeadBytesMax: limits.requestHeaderBytesMax,
       version,
       bundles: probe.addTo(replicator),
@@ -351,7 +354,9 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
       using _app = deps.networks().hostAccess.plan(app)
       using _names = deps.networks().planNames(app.id, siblings)
-      return await (spec.volume ? volumes.tryOnCopy(spec, start) : start())
+      return await (spec.volume ? volumes.tryOnCopy(spec, start) : start()).catch(error => {
+        throw error instanceof FndError ? asStartErrorOf(spec, error) : error
+      })
     },
     loadFunctions() {
       store.routes.replay(({ fnId, after }) => updateRoute(fnId, after))

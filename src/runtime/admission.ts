@@ -1,5 +1,7 @@
-/** Keeps calls that fnd has recalled from running, and hides tickets from the function. */
+/** Keeps recalled calls and end queries from reaching the function, and hides tickets from it. */
 import type { IncomingMessage } from 'node:http'
+import { endQuery } from '../http/runtime-protocol.ts'
+import { runningHandlers } from './running.ts'
 import { type Tickets, ticketHeader } from './tickets.ts'
 
 /** The runtime's side of `Tickets`. */
@@ -24,24 +26,34 @@ export function announceChecks(): void {
   if (tickets !== undefined) tickets.isChecked = true
 }
 
-export function admits(headers: Headers): boolean {
+/** The response to a request that must not reach the function's code; undefined for a call. */
+export function ownResponseTo({ headers }: Request): Response | Promise<Response> | undefined {
   const ticket = headers.get(ticketHeader)
-  if (!ticket) return true
+  if (!ticket) return undefined
+  if (ticket === endQuery.ticket) return answerEndQuery(headers.get('fn-call-id') ?? '')
   headers.delete(ticketHeader)
-  return tickets?.take(Number(ticket)) ?? true
+  // The response to a recalled call is never read: fnd has closed the connection.
+  return tickets?.take(Number(ticket)) === false ? new Response(null, { status: 503 }) : undefined
 }
 
-export function admitsNode(request: Pick<IncomingMessage, 'headers' | 'rawHeaders'>): boolean {
+async function answerEndQuery(callId: string): Promise<Response> {
+  await runningHandlers.waitForEnd(callId)
+  return new Response()
+}
+
+/** Like `ownResponseTo`, for `node:http`. False if it has dealt with the request itself. */
+export function admitsNode(request: IncomingMessage, response: { end(): unknown }): boolean {
   const { headers, rawHeaders } = request
   const ticket = headers[ticketHeader]
   if (!ticket) return true
+  if (ticket === endQuery.ticket) {
+    void runningHandlers.waitForEnd(String(headers['fn-call-id'])).then(() => response.end())
+    return false
+  }
   delete headers[ticketHeader]
   // The code may pass these on to another of its servers. `node:http` relies on their number.
   rawHeaders[rawHeaders.indexOf(ticketHeader) + 1] = ''
-  return tickets?.take(Number(ticket)) ?? true
-}
-
-/** The response to a recalled call. It is never read: fnd has closed the connection. */
-export function recalledResponse(): Response {
-  return new Response(null, { status: 503 })
+  if (tickets?.take(Number(ticket)) !== false) return true
+  request.socket.destroy()
+  return false
 }

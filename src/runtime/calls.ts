@@ -1,10 +1,11 @@
 /** Runs the calls of a handler that has no server of its own, and attributes their output. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { admits, recalledResponse } from './admission.ts'
+import { ownResponseTo } from './admission.ts'
 import { Call } from './call.ts'
 import { encodeError } from './encode.ts'
 import type { HandlerForm } from './forms.ts'
 import { CallOutput } from './output.ts'
+import { runningHandlers } from './running.ts'
 import { describeThrown } from './thrown.ts'
 
 type HandlerResult = Response | Promise<Response>
@@ -20,8 +21,8 @@ export class Calls {
   }
 
   /** The response to a request that must not run; undefined for a call. */
-  refusalOf(request: Request): Response | undefined {
-    return admits(request.headers) ? undefined : recalledResponse()
+  refusalOf(request: Request): HandlerResult | undefined {
+    return ownResponseTo(request)
   }
 
   /** Never throws or rejects. */
@@ -42,9 +43,16 @@ export class Calls {
     try {
       const result = form.kind === 'plain' ? form.handle(request) : form.handle(new Call(request))
       if (!(result instanceof Promise)) return this.#respond(form, callId, result)
+      const entry = runningHandlers.add(callId)
       return result.then(
-        value => this.#respond(form, callId, value),
-        error => this.#end(callId, this.failure(error)),
+        value => {
+          runningHandlers.remove(entry)
+          return this.#respond(form, callId, value)
+        },
+        error => {
+          runningHandlers.remove(entry)
+          return this.#end(callId, this.failure(error))
+        },
       )
     } catch (error) {
       return this.#end(callId, this.failure(error))

@@ -10,6 +10,9 @@ export type Exports = Readonly<Record<string, unknown>>
 export interface CallServer {
   /** Without `isForced`, running calls may finish. */
   stop(isForced?: boolean): unknown
+  ref(): unknown
+  /** Neither the server nor its connections then keep the event loop alive. */
+  unref(): unknown
 }
 
 export interface Engine {

@@ -6,12 +6,15 @@
 
 import type { AsyncLocalStorage } from 'node:async_hooks'
 import { chmodSync, existsSync, linkSync, symlinkSync } from 'node:fs'
-import type { RequestListener, Server, ServerResponse } from 'node:http'
+import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http'
 import type { ListenOptions } from 'node:net'
 import { dirname, join } from 'node:path'
-import { admits, admitsNode, recalledResponse } from './admission.ts'
+import { endQuery } from '../http/runtime-protocol.ts'
+import { admitsNode, ownResponseTo } from './admission.ts'
 import { peerOf, socketOfVisitor, withOriginalUrl } from './caller.ts'
 import { catchHandlerErrors, serverPrototypes } from './node-errors.ts'
+import { followHandler } from './node-handlers.ts'
+import { runningHandlers } from './running.ts'
 
 const socketName = 'http.sock'
 const fndPath = /^\/(?:t|r|invoke|v[12]|fnd)\//
@@ -93,7 +96,7 @@ export class ServerInterceptor {
 
   #socketAt(host: unknown, port: unknown, mayBeFnd: boolean): string | undefined {
     const isLocal = /^(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[?::1\]?)$/.test(String(host))
-    const path = isLocal ? this.#sockets.get(Number(port)) : undefined
+    const path = isLocal || isOwnHostName(host) ? this.#sockets.get(Number(port)) : undefined
     // The main server often has fnd's own port, at which the code calls other functions.
     return path === this.#published && mayBeFnd ? undefined : path
   }
@@ -177,23 +180,22 @@ export class ServerInterceptor {
     const emit = server.emit.bind(server) as (event: string, ...args: unknown[]) => boolean
     server.emit = (event: string, ...args: unknown[]) => {
       if (event !== 'request' && event !== 'upgrade') return emit(event, ...args)
-      const [request, response] = args as [
-        { headers: Record<string, string>; rawHeaders: string[]; socket: { destroy(): void } },
-        { socket: unknown; once(event: string, then: () => void): void },
-      ]
-      if (!admitsNode(request)) {
-        request.socket.destroy()
-        return true
-      }
-      const callId = request.headers['fn-call-id'] ?? ''
-      const socket = socketOfVisitor(request.socket, peerOf(request.headers['x-forwarded-for']))
+      // The second argument of `upgrade` is a socket.
+      const [request, response] = args as [IncomingMessage, ServerResponse]
+      if (!admitsNode(request, response)) return true
+      const callId = (request.headers['fn-call-id'] ?? '') as string
+      const forwardedFor = request.headers['x-forwarded-for'] as string | undefined
+      const socket = socketOfVisitor(request.socket, peerOf(forwardedFor))
       if (socket !== request.socket) {
         // `client` is Node's deprecated name for the socket.
         Object.assign(request, { socket, client: socket })
         if (event === 'upgrade') args[1] = socket
-        else response.socket = socket
+        else Object.assign(response, { socket })
       }
-      response.once('close', () => onCallFinished(callId))
+      response.once('close', () => {
+        onCallFinished(callId)
+        if (event === 'request') followHandler(callId, request, response)
+      })
       return calls.run(callId, emit, event, ...args)
     }
     server.address = () => ({ address: '0.0.0.0', family: 'IPv4', port })
@@ -215,10 +217,12 @@ export class ServerInterceptor {
   }
 
   #wrapHandlers(options: Options): Options {
+    const notFound = () => new Response(null, { status: 404 })
+    const routes = options.routes && { ...options.routes, [endQuery.path]: notFound }
     return {
       ...options,
       fetch: this.#wrap(options.fetch),
-      routes: this.#wrap(options.routes),
+      routes: this.#wrap(routes),
     }
   }
 
@@ -228,15 +232,23 @@ export class ServerInterceptor {
       const { calls } = this.#options
       const run = (request: Request, server: unknown) => route.call(server, request, server)
       return (request: Request, server: unknown) => {
-        if (!admits(request.headers)) return recalledResponse()
+        const own = ownResponseTo(request)
+        if (own !== undefined) return own
         const callId = request.headers.get('fn-call-id') ?? ''
-        return calls.run(callId, run, withOriginalUrl(request), server)
+        const result = calls.run(callId, run, withOriginalUrl(request), server)
+        if (result instanceof Promise) runningHandlers.addUntil(callId, result)
+        return result
       }
     }
     if (typeof route !== 'object' || route === null) return route
     if (![Object.prototype, null].includes(Object.getPrototypeOf(route))) return route
     return Object.fromEntries(Object.entries(route).map(([name, one]) => [name, this.#wrap(one)]))
   }
+}
+
+/** The name of a sandbox leads to loopback. */
+function isOwnHostName(host: unknown): boolean {
+  return String(host).startsWith('fnd-') && host === require('node:os').hostname()
 }
 
 function requestIP({ headers }: Request): Bun.SocketAddress | null {

@@ -4,6 +4,7 @@
  */
 
 import type { Server, ServerResponse } from 'node:http'
+import { watchHandler } from './node-handlers.ts'
 import { describeThrown } from './thrown.ts'
 
 type Http = typeof import('node:http')
@@ -67,7 +68,7 @@ function catchRequestErrors(prototype: Server): void {
     try {
       for (const listener of listeners) {
         const result: unknown = Reflect.apply(listener, this, args)
-        if (result instanceof Promise) result.catch(error => failCall(response, error))
+        if (result instanceof Promise) watchHandler(result, response, failCall)
       }
     } catch (error) {
       failCall(response, error)

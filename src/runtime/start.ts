@@ -25,8 +25,9 @@ import { formOf } from './forms.ts'
 import { ServerInterceptor } from './listen.ts'
 import { becomeClusterWorker, installPlatform } from './platforms/globals.ts'
 import { installNetlify } from './platforms/netlify.ts'
-import { handleSigterm } from './stopping.ts'
+import { eventLoopWait, handleSigterm } from './stopping.ts'
 import { ticketsFd } from './tickets.ts'
+import { failStart, handleUncaughtErrors } from './uncaught.ts'
 
 /** The line that turns a spare into an instance. */
 export interface RuntimeJob {
@@ -44,19 +45,19 @@ interface Runtime {
   readonly calls: Calls
 }
 
+/** Set for a program that exports no handler. Until it listens, a rejection fails its start. */
+let awaitedServer: ServerInterceptor | undefined
+
 /** Exits the process if the function does not start. */
 export function startRuntime(engine: Engine, calls: Calls): void {
-  start({ engine, calls }).catch(error => {
-    console.error(error)
-    exitWithFailure(calls)
-  })
-}
-
-async function start({ engine, calls }: Runtime): Promise<void> {
   // The socket is published by a symlink once the function is loaded.
   const socket = join(dirname(listenerOf(process.env)), ownSocketName)
   const server = engine.listen(socket)
   chmodSync(socket, 0o666)
+  start({ engine, calls }, server).catch(error => failStart(error, server))
+}
+
+async function start({ engine, calls }: Runtime, server: CallServer): Promise<void> {
   const job = readJob()
   if (job === undefined) process.exit(0)
   if (job.hasTickets === true) useTickets(engine.openTickets(ticketsFd))
@@ -65,8 +66,12 @@ async function start({ engine, calls }: Runtime): Promise<void> {
   openSync('/dev/null', 'r')
   for (const name of Object.keys(process.env)) delete process.env[name]
   Object.assign(process.env, job.env)
-  installHandlers(calls)
-  handleSigterm(() => void server.stop())
+  process.on('exit', () => calls.output.endAll())
+  handleUncaughtErrors(() => awaitedServer?.hasBegun === false)
+  handleSigterm(() => {
+    calls.output.endAll()
+    void server.stop()
+  })
   await run({ engine, calls }, job, server)
 }
 
@@ -94,22 +99,6 @@ const socketNames = {
   plain: 'http.sock',
 } as const
 const ownSocketName = socketNames.function
-
-function installHandlers(calls: Calls): void {
-  process.on('unhandledRejection', error => {
-    console.error('Unhandled rejection:', error)
-  })
-  process.on('uncaughtException', error => {
-    console.error('Uncaught exception:', error)
-    exitWithFailure(calls)
-  })
-  process.on('exit', () => calls.output.endAll())
-}
-
-function exitWithFailure({ output }: Calls): never {
-  output.endAll()
-  process.exit(1)
-}
 
 async function run(runtime: Runtime, job: RuntimeJob, own: CallServer): Promise<void> {
   const { engine, calls } = runtime
@@ -144,6 +133,7 @@ async function run(runtime: Runtime, job: RuntimeJob, own: CallServer): Promise<
   const form = isServing ? undefined : await formOf(module ?? {}, deps)
   if (form !== undefined && 'handle' in form) {
     calls.setHandler(form)
+    eventLoopWait.server = own
     const dir = dirname(listener)
     const name = socketNames[form.kind]
     if (name !== ownSocketName) renameSync(join(dir, ownSocketName), join(dir, name))
@@ -157,7 +147,7 @@ async function run(runtime: Runtime, job: RuntimeJob, own: CallServer): Promise<
     const waitMs = willListen(readFileSync(entry, 'utf8')) ? listenMsMax : settleMs
     await Promise.race([interceptor.begun, idle(), sleep(waitMs)])
     if (!interceptor.hasBegun) await interceptor.serve(form)
-  } else await waitUntilListening(runtime, interceptor, job)
+  } else await waitUntilListening(engine, interceptor, job)
   announceChecks()
   interceptor.publish()
 }
@@ -203,30 +193,28 @@ function sleep(ms: number): Promise<undefined> {
  * uses Fn's FDK publishes its socket itself, so this never resolves for it.
  */
 async function waitUntilListening(
-  { engine, calls }: Runtime,
+  engine: Engine,
   interceptor: ServerInterceptor,
   { cwd, manifest: { start } }: RuntimeJob,
 ): Promise<void> {
-  process.on('unhandledRejection', () => {
-    if (!interceptor.hasBegun) process.exit(1)
-  })
+  awaitedServer = interceptor
   // A module that keeps a connection open never becomes idle.
   const waits = start === undefined ? [idle()] : [idle(), sleep(settleMs)]
   const isIdle = Promise.race(waits).then(() => true)
   if (!(await Promise.race([interceptor.begun, isIdle]))) return
-  if (start === undefined) return exitWithoutHandler(calls)
+  if (start === undefined) return exitWithoutHandler()
   const file = join(cwd, start.entry)
   setArguments(file, start.args)
   engine.setMain(file)
   await engine.importFile(file)
-  void idle().then(() => (interceptor.hasBegun ? undefined : exitWithoutHandler(calls)))
+  void idle().then(() => (interceptor.hasBegun ? undefined : exitWithoutHandler()))
   await interceptor.begun
 }
 
 /** Waits a tick first, so that an unhandled rejection, which explains more, is reported instead. */
-async function exitWithoutHandler(calls: Calls): Promise<void> {
+async function exitWithoutHandler(): Promise<void> {
   await sleep(1)
   console.error('The module exports nothing to call, and does not listen.')
   console.error('If it has several handlers, name one with --config FUNCTION_TARGET=<export>.')
-  exitWithFailure(calls)
+  process.exit(1)
 }

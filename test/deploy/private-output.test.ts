@@ -108,14 +108,14 @@ test("a queued call's signed URL and its destination get no output", async () =>
     const { location, call_id: id } = await work.json('call shop/job --async')
     for (const suffix of ['?wait=60', '/response']) {
       const text = await received(location + suffix)
-      expect(text).toMatch(/failed to initialize|Not forwarded/)
+      expect(text).toMatch(/failed to start|Not forwarded/)
       expect(text).not.toContain(secret)
       expect(await received(`${fnd.url}/fnd/v1/calls/${id}${suffix}`, bearer(fnd.token))).toContain(
         secret,
       )
     }
   }
-  await until(() => delivered.includes('failed to initialize'), 'the failure is delivered')
+  await until(() => delivered.includes('failed to start'), 'the failure is delivered')
   expect(delivered).not.toContain(secret)
 })
 

@@ -217,9 +217,7 @@ describe('a function that fails to start', () => {
     const response = await fetch(`${fnd.url}/t/e2e/exits`, { headers })
     expect(response.status).toBe(502)
     const { message } = JSON.parse(await response.text())
-    expect(message).toStartWith(
-      'Container failed to initialize, please ensure you are using the latest fdk',
-    )
+    expect(message).toStartWith('The function failed to start; check the logs')
     expect(message).toContain('exit code 3')
     expect(message).toContain('no database here')
   })
@@ -228,7 +226,7 @@ describe('a function that fails to start', () => {
     await fnd.deploy('throws', { source: 'throw new Error("bad import")' })
     const rawResponse = await call('instance', '', '/t/e2e/throws')
     expect(rawResponse.status).toBe(502)
-    expect(JSON.parse(rawResponse.body).message).toContain('Container failed to initialize')
+    expect(JSON.parse(rawResponse.body).message).toContain('The function failed to start')
   })
 
   test('gives 504 if the start times out', async () => {
@@ -237,8 +235,7 @@ describe('a function that fails to start', () => {
     const response = await fetch(`${own.url}/t/e2e/never`, { method: 'POST' })
     expect(response.status).toBe(504)
     expect(JSON.parse(await response.text()).message).toBe(
-      'Container initialization timed out, ' +
-        'please ensure you are using the latest fdk / format and check the logs',
+      'The function did not start in time; check the logs',
     )
   })
 
@@ -254,7 +251,7 @@ describe('a function that fails to start', () => {
     await fnd.deploy('noprogram', { program: '\x7fELFnot really' })
     const rawResponse = await call('instance', '', '/t/e2e/noprogram')
     expect(rawResponse.status).toBe(502)
-    expect(JSON.parse(rawResponse.body).message).toContain('Container failed to initialize')
+    expect(JSON.parse(rawResponse.body).message).toContain('The function failed to start')
   })
 })
 

@@ -135,7 +135,7 @@ describe('a caller that disconnects', () => {
     expect(await after.json()).toMatchObject({ calls: 2 })
   })
 
-  test('while its call runs aborts it and frees its slot', async () => {
+  test('while its call runs aborts its signal, at which the handler ends', async () => {
     const before = await workerSeen()
     const leaver = new RawConnection(fnd.port)
     leaver.send(head('x-do: sleep\r\n\r\n', 'worker', 'GET'))

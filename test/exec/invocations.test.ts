@@ -10,6 +10,7 @@ function callOf(own: FnSpec): ActiveCall {
   const keeper = {
     onResponse: () => undefined,
     release: () => undefined,
+    dismissCaller: () => undefined,
     placeElsewhere: () => undefined,
   }
   const request = {

@@ -17,6 +17,7 @@ function aCall(id: string, queueMs: number): ActiveCall {
   const keeper = {
     onResponse: () => undefined,
     release: () => undefined,
+    dismissCaller: () => undefined,
     placeElsewhere: () => undefined,
   }
   const call = new ActiveCall(keeper, id, {} as FnSpec, asker, 10)

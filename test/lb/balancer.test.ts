@@ -145,22 +145,26 @@ test('when a node is lost, its started calls fail and waiting ones run elsewhere
   expect((await begun).error?.code).toBe('node-lost')
 })
 
-test('a function is notified when its caller disconnects from another node', async () => {
+test('a function runs on when its caller disconnects from another node', async () => {
+  const gate = Promise.withResolvers<void>()
   let signal: AbortSignal | undefined
   const handler: Handler = async (request, node) => {
     if (request.headers.has('x-slow')) {
       signal = request.signal
-      await new Promise(() => undefined)
+      await gate.promise
     }
     return new Response(`${node}`)
   }
   await using cluster = await TestCluster.start(2, { handler, concurrency: 10 })
-  const { other } = await warmOne(cluster)
+  const { home, other } = await warmOne(cluster)
   const caller = new AbortController()
   void other.call('f', { headers: 'x-slow: 1\r\n', signal: caller.signal })
   await until(() => signal !== undefined)
   caller.abort()
-  await until(() => signal?.aborted === true, 'the function is notified')
+  await until(() => home.runner.calls()[0]?.runsWithoutCaller, 'its node is notified')
+  expect(signal?.aborted).toBe(false)
+  gate.resolve()
+  await until(() => home.runner.calls().length === 0, 'the call has ended')
   expect(other.driver.starts).toBe(0)
 })
 

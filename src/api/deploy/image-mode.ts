@@ -45,7 +45,9 @@ export async function detectMode(
 ): Promise<ImageMode> {
   const { state, tryStart } = deps
   // The image is tried as a function first, so that a working one never gets a service's rights.
-  const asFunction = await tryStart(app, withoutEffects(fn)).catch(keepOperational)
+  const asFunction = await tryStart(app, withUsualStartTime(withoutEffects(fn))).catch(
+    keepOperational,
+  )
   if (!(asFunction instanceof FndError)) return { servesHttp: false }
   const fallBack = (reason: string, error = asFunction): ImageMode => {
     if (asFunction.code === 'image-has-volume') throw asFunction
@@ -85,6 +87,12 @@ export async function detectMode(
 function withoutEffects(fn: Fn): Fn {
   if (servicePolicyOf(fn, 'trial').trial !== 'none') return fn
   return { ...fn, annotations: { ...fn.annotations, 'fnd.io/network': JSON.stringify('none') } }
+}
+
+/** A service never opens Fn's socket, so this attempt would last for its whole start timeout. */
+function withUsualStartTime(fn: Fn): Fn {
+  const { 'fnd.io/start-timeout': _, ...annotations } = fn.annotations
+  return { ...fn, annotations }
 }
 
 export function neitherWarning(asFunction: string, asService: string): string {

@@ -9,6 +9,7 @@ import { stopTimeoutMsOf } from '../../model/settings/settings.ts'
 import { ticketLine } from '../../runtime/tickets.ts'
 import type { FnSpec, Instance } from '../driver.ts'
 import type { InstanceId } from '../pool/pool.ts'
+import { discardResponse, isEndlessStream, queryEnd, readToEnd } from './abandoned.ts'
 import { type CallOutcome, CallTimeline, type Phases } from './call.ts'
 import { ownStatusOf, reportedExceptionOf } from './call-error.ts'
 
@@ -117,6 +118,8 @@ export interface RunningInstance {
 /** What a call needs of the runner. */
 interface CallOwner {
   onResponse(call: ActiveCall, response: FnResponse): void
+  /** The handler runs on without its caller, and the call keeps its slot. */
+  dismissCaller(call: ActiveCall): void
   release(call: ActiveCall, outcome: CallOutcome): void
   /** The call has left `running`, which no longer accepts connections. */
   placeElsewhere(call: ActiveCall, running: RunningInstance): void
@@ -147,6 +150,8 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   isOpenEnded: boolean
   /** The caller disconnected. */
   isAbandoned = false
+  /** The caller has left, and fnd waits for the end of the handler; see `abandoned.ts`. */
+  runsWithoutCaller = false
   /** The deadline has passed. The call may still get a response; see `#isLeftRunning`. */
   isOverdue = false
   /** Why fnd stops the call's instance without waiting for the call. */
@@ -182,6 +187,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   wasRecalled = false
   #ticket = 0
   #isRepeatable = false
+  #isEndless = false
   readonly #owner: CallOwner
 
   constructor(owner: CallOwner, id: string, spec: FnSpec, request: CallRequest, arrivedMs: number) {
@@ -230,7 +236,50 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   abandon(nowMs: number): void {
     this.isAbandoned = true
     if (this.#isLeftRunning) this.deadlineMs = Math.min(this.deadlineMs, nowMs)
-    else this.exchange?.abort('aborted')
+    else if (this.#isReadToEnd) this.#dismissCaller()
+    else if (!this.runsWithoutCaller) this.exchange?.abort('aborted')
+  }
+
+  /**
+   * Whether the call lasts as long as its handler. A web service sees its connections close, as
+   * behind any proxy. A queued call is abandoned only to cancel it, and the requests of WebSockets
+   * and sessions only wait for messages.
+   */
+  get #outlastsCaller(): boolean {
+    const { request } = this
+    if (this.spec.isService || this.isOverdue || this.webSocket === 'open') return false
+    return request.attempt === undefined && request.pin?.kind !== 'session'
+  }
+
+  /** Whether the connection stays open without a caller. */
+  get #isReadToEnd(): boolean {
+    const instance = this.running?.instance
+    if (this.exchange === null || !instance || instance.answersEndQueries) return false
+    return this.#outlastsCaller && !this.#isEndless
+  }
+
+  #dismissCaller(): void {
+    this.runsWithoutCaller = true
+    this.#owner.dismissCaller(this)
+  }
+
+  /** Keeps the slot of a closed connection until the runtime reports the handler's end. */
+  #waitForHandler({ client }: RunningInstance): boolean {
+    const exchange = queryEnd(client, this.id, (_, failure) => {
+      this.exchange = null
+      this.#owner.release(this, failure === null ? 200 : outcomeOf(0, failure))
+    })
+    if (exchange === undefined) return false
+    this.exchange = exchange
+    this.#dismissCaller()
+    return true
+  }
+
+  /** Whether the instance may be busy with the call after its connection was aborted. */
+  get leavesInstanceBusy(): boolean {
+    const instance = this.running?.instance
+    const seesDisconnect = instance?.servesHttp === true && !instance.answersEndQueries
+    return !(seesDisconnect && this.#outlastsCaller)
   }
 
   /** Ends a WebSocket at the next sweep, and any other call at its current deadline. */
@@ -242,7 +291,7 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
   timeOut(nowMs: number): void {
     this.isOverdue = true
     if (this.#isLeftRunning && nowMs < this.deadlineMs + stopTimeoutMsOf(this.spec)) return
-    this.exchange?.abort(this.isAbandoned ? 'aborted' : 'timed-out')
+    this.exchange?.abort(this.isAbandoned && !this.runsWithoutCaller ? 'aborted' : 'timed-out')
     assert(this.position < 0 || this.running === null, 'an aborted exchange frees its slot')
   }
 
@@ -286,7 +335,26 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
     }
     if (response.status === 200) this.status = ownStatusOf(response.headers)
     else this.exception = reportedExceptionOf(response.body)
-    this.#owner.onResponse(this, response)
+    if (this.runsWithoutCaller) return this.#dropResponse(response)
+    const { body } = response
+    if (body instanceof Uint8Array || response.status !== 200 || !this.#isReadToEnd)
+      return this.#owner.onResponse(this, response)
+    this.#isEndless = this.#isEndlessResponse(response)
+    const passed = this.#isEndless ? response : { ...response, body: readToEnd(body) }
+    this.#owner.onResponse(this, passed)
+  }
+
+  /** Whether the code has to see its connection close. An FDK program may not notice that. */
+  #isEndlessResponse(response: FnResponse): boolean {
+    const isServer = this.running?.instance?.servesHttp === true
+    return isServer && isEndlessStream(response, this.request.trigger?.method)
+  }
+
+  #dropResponse(response: FnResponse): void {
+    const { body } = response
+    const isEndless = this.webSocket === 'open' || this.#isEndlessResponse(response)
+    if (isEndless && body instanceof ReadableStream) void body.cancel()
+    else discardResponse(response)
   }
 
   onExchangeFinished(status: number, failure: ExchangeFailure | null): void {
@@ -298,6 +366,9 @@ export class ActiveCall extends CallTimeline implements ExchangeSink, FinishedCa
     if (failure === 'refused' && this.#mayTryAnother) {
       this.#leaveInstance()
       return this.#owner.placeElsewhere(this, running)
+    }
+    if (failure === 'aborted' && running.instance?.answersEndQueries && this.#outlastsCaller) {
+      if (this.#waitForHandler(running)) return
     }
     // An accepted WebSocket counts as a successful call, however it closes.
     if (this.webSocket === 'open') return this.#owner.release(this, 200)

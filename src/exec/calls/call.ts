@@ -126,8 +126,9 @@ function codeOfStatus(status: number): ErrorCode | undefined {
 
 /**
  * Decides whether the instance may take another call. An FDK that responds within its contract is
- * healthy, even if it reports a failure or a timeout. After an abandoned call the instance may
- * still be busy with it: it is stopped if it takes one call at a time, and otherwise keeps serving.
+ * healthy, even if it reports a failure or a timeout. If fnd could not follow an abandoned
+ * call to its end, the instance may still be busy with it: it is stopped if it takes one call at a
+ * time, and otherwise keeps serving.
  * The same holds for a stream that is cut off at the time limit, since the instance did respond.
  * Every other outcome makes it unfit.
  */

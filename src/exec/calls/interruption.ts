@@ -27,6 +27,18 @@ export function markInterrupted(
   }
 }
 
+/** Notes in the log of a function's call that its instance is stopped, although it may be busy. */
+export function reportStop(call: ActiveCall, observer: InstanceObserver): void {
+  const { running, spec, id: callId, outcome } = call
+  // The record of a queued call says what became of it, and a session's requests do no work.
+  const { attempt, pin } = call.request
+  if (running === null || attempt !== undefined || pin?.kind === 'session') return
+  if (outcome !== 'timed-out' && outcome !== 'client-gone') return
+  const reason =
+    outcome === 'timed-out' ? 'has exceeded its timeout' : 'has lost its caller during the request'
+  observer.event({ kind: 'call-stopped', instanceId: running.name, spec, callId, reason })
+}
+
 /**
  * Waits for the running calls of instances that must stop for their volume. All other calls of the
  * function wait meanwhile. So streams and long polls get hardly any time, and queued calls, which
@@ -54,5 +66,6 @@ function isQueued(call: ActiveCall): boolean {
 }
 
 function isStreaming(call: ActiveCall): boolean {
+  if (call.runsWithoutCaller) return false
   return !isQueued(call) && (call.respondedMs > 0 || call.request.pin?.kind === 'session')
 }

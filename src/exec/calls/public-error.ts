@@ -1,7 +1,7 @@
 /** What a caller who may not read a function's logs learns about a failed call. */
 import { errorTable } from '../../base/error-table.ts'
 import { type ErrorCode, FndError } from '../../base/errors.ts'
-import { serviceStartMessages } from '../instances/service-error.ts'
+import { functionStartMessages, serviceStartMessages } from '../instances/service-error.ts'
 
 /** The details of these errors can quote a function's output, command, variables or credentials. */
 const confidentialCodes: readonly ErrorCode[] = [
@@ -19,6 +19,7 @@ const confidentialCodes: readonly ErrorCode[] = [
 const openings: readonly string[] = [
   ...confidentialCodes.map(code => errorTable[code].message),
   ...Object.values(serviceStartMessages),
+  ...Object.values(functionStartMessages),
   'invalid http response from function',
   'invalid json response from function',
 ]

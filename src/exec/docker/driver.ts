@@ -15,7 +15,14 @@ import { backgroundClock } from '../../base/time/clock.ts'
 import { Client } from '../../http/client/client.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import type { Driver, FnSpec, Instance, Isolation, StartSpec } from '../driver.ts'
+import {
+  type Driver,
+  type FnSpec,
+  functionStartMsOf,
+  type Instance,
+  type Isolation,
+  type StartSpec,
+} from '../driver.ts'
 import { openListenerDir } from '../instances/listener.ts'
 import type { ServiceRecords } from '../service/records.ts'
 import type { CommandOptions } from '../service/running.ts'
@@ -268,7 +275,7 @@ export class DockerDriver implements Driver {
         env,
         iofsSource: dir.source,
       })
-      const deadlineMs = performance.now() + startTimeoutMs
+      const deadlineMs = performance.now() + functionStartMsOf(spec, startTimeoutMs)
       const pid = container.fetchPid()
       const socket = await waitForSocket({ container, dirFd, deadlineMs, signal, engine })
       await pid

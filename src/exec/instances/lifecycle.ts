@@ -22,7 +22,7 @@ import type { CallActivity } from '../readiness/liveness.ts'
 import type { Starter, StartRequest } from '../start/starter.ts'
 import type { StartOrder } from '../start/steps.ts'
 import type { KeptTrials } from './kept-trials.ts'
-import { asServiceError, nodeMemoryError } from './service-error.ts'
+import { asStartErrorOf, nodeMemoryError } from './service-error.ts'
 import { failureGraceMsOf, Stops } from './stops.ts'
 
 export interface LifecycleOptions extends ExchangeLimits {
@@ -279,7 +279,7 @@ export class InstanceLifecycle {
     } catch (cause) {
       if (instance !== undefined) await stopAfterFailure(instance, spec)
       const error = asFndError(cause, unitOf('instance start', spec))
-      return spec.isService ? asServiceError(error) : error
+      return asStartErrorOf(spec, error)
     }
   }
 

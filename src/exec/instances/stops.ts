@@ -1,7 +1,7 @@
 /**
- * Stops instances in three steps: wait for `waitUntil` work, send SIGTERM, send SIGKILL. The pool
- * has already freed their memory, so a start cuts these steps short if the node would overflow.
- * For a service that holds state, the start waits instead.
+ * Stops instances in three steps: wait for work that outlasts its response, send SIGTERM, send
+ * SIGKILL. The pool has already freed their memory, so a start cuts these steps short if the node
+ * would overflow. For a service that holds state, the start waits instead.
  */
 
 import { systemClock } from '../../base/time/clock.ts'
@@ -18,7 +18,7 @@ import { chooseToHurry } from '../pool/eviction.ts'
 export const shortGraceMs = 500
 /** The most that instances get after fnd's own drain timeout. systemd allows for this much. */
 export const lastGraceMsMax = 10_000
-/** The time for `waitUntil` work, as on Cloudflare. A longer stop timeout extends it. */
+/** The time for `waitUntil` work, as on Cloudflare. A longer timeout extends it. */
 const backgroundMsMin = 30_000
 const backgroundPollMs = 20
 /** A timer may fire slightly early. */
@@ -174,7 +174,7 @@ class Stop {
 
   async #waitForBackgroundWork(): Promise<void> {
     const startMs = performance.now()
-    const untilMs = startMs + Math.max(backgroundMsMin, this.#graceMs)
+    const untilMs = startMs + Math.max(backgroundMsMin, this.#graceMs, this.spec.timeoutMs)
     while (this.hasBackgroundWork && !this.isHurried && performance.now() < untilMs) {
       await Bun.sleep(backgroundPollMs)
     }

@@ -17,7 +17,15 @@ import type { ServiceManifest } from '../../model/manifests/service.ts'
 import type { SiteManifest } from '../../model/manifests/site.ts'
 import { fixesPreloadName, preloadFlag } from '../../runtime/fixes/names.ts'
 import type { RuntimeJob } from '../../runtime/start.ts'
-import type { Driver, FnSpec, Instance, Isolation, OutputSink, StartSpec } from '../driver.ts'
+import {
+  type Driver,
+  type FnSpec,
+  functionStartMsOf,
+  type Instance,
+  type Isolation,
+  type OutputSink,
+  type StartSpec,
+} from '../driver.ts'
 import { removeTree } from '../files/remove-tree.ts'
 import { HostNode } from '../host/host-node.ts'
 import { ServiceRecords } from '../service/records.ts'
@@ -171,7 +179,8 @@ export class ProcessDriver implements Driver {
 
   async start(spec: StartSpec, instanceId: string, signal: AbortSignal): Promise<Instance> {
     if (this.#closing !== undefined) throw new FndError('shutting-down')
-    const deadlineMs = performance.now() + this.#options.config.startTimeoutMs
+    const deadlineMs =
+      performance.now() + functionStartMsOf(spec, this.#options.config.startTimeoutMs)
     const { manifest, ...files } = this.#bundleOf(spec)
     if (manifest.kind === 'static') {
       throw new FndError('init-failed', { detail: 'a static site has no instances' })
@@ -192,7 +201,7 @@ export class ProcessDriver implements Driver {
     try {
       const runtime = onNode ? `node/${onNode.version}` : `bun/${Bun.version}`
       const fdk = { version: `fnd/${this.#options.version}`, runtime }
-      const info = { fndUrl: spec.env.FND_URL, fdk }
+      const info = { fndUrl: spec.env.FND_URL, fdk, isModule: manifest.kind !== 'program' }
       const endpoint = await waitUntilReady(sandboxed, deadlineMs, signal, info)
       if (
         writable &&

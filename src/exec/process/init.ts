@@ -11,9 +11,15 @@ import {
   AT_EMPTY_PATH,
   AT_FDCWD,
   CLONE_NEWNET,
+  CLONE_NEWNS,
   CLONE_NEWPID,
   CLOSE_RANGE_CLOEXEC,
   MFD_CLOEXEC,
+  MS_NODEV,
+  MS_NOEXEC,
+  MS_NOSUID,
+  O_CLOEXEC,
+  O_WRONLY,
   PR_SET_PDEATHSIG,
   SIG_IGN,
 } from '../../linux/constants.ts'
@@ -43,10 +49,16 @@ const ignore = BigUint64Array.of(BigInt(SIG_IGN), 0n, 0n, 0n)
 const { EPERM, EACCES, ENOSYS, ENOEXEC } = constants.errno
 
 /**
- * Runs `program` as the second process of a new pid namespace. Where the host refuses an init, the
- * program is pid 1 itself, and inherits the orphans. Throws `SyscallError`.
+ * Runs `program` as the second process of a new pid namespace, with the pid `innerPid` there. Where
+ * the host refuses an init, the program is pid 1 itself, and inherits the orphans. Throws
+ * `SyscallError`.
  */
-export function launchWithInit(program: Script, cloneFlags: number, root: InitRoot): Spawned {
+export function launchWithInit(
+  program: Script,
+  innerPid: number,
+  cloneFlags: number,
+  root: InitRoot,
+): Spawned {
   using fds = new DisposableStack()
   const namespaceOf = (pid: number | 'self') =>
     fds.adopt(openSync(`/proc/${pid}/ns/pid`, 'r'), closeSync)
@@ -54,7 +66,7 @@ export function launchWithInit(program: Script, cloneFlags: number, root: InitRo
   const initPid = unlessRefused(() => {
     // A no-op that proves that fnd can return to its own namespace.
     mustSyscall('setns', ownFd, CLONE_NEWPID)
-    const start = (from: 'memory' | 'file') => startInit(cloneFlags, root, from)
+    const start = (from: 'memory' | 'file') => startInit(innerPid, cloneFlags, root, from)
     return unlessRefused(() => start('memory')) ?? start('file')
   })
   if (initPid === undefined) return program.launch(cloneFlags | CLONE_NEWPID)
@@ -81,15 +93,42 @@ function unlessRefused(start: () => number): number | undefined {
  * The init shares the instance's root and network isolation, because /proc/1 exposes both. Further
  * namespaces would only slow the start.
  */
-function startInit(cloneFlags: number, root: InitRoot, from: 'memory' | 'file'): number {
+function startInit(
+  nextPid: number,
+  cloneFlags: number,
+  root: InitRoot,
+  from: 'memory' | 'file',
+): number {
   using fds = new DisposableStack()
   const script = new Script()
     .must('setsid')
     .must('setns', root.fd, 0)
     .must('rt_sigaction', constants.signals.SIGCHLD, ignore, 0, sigsetBytes)
+  addNextPid(script, nextPid, fds)
   if (from === 'memory') addPause(script, fds, 'must')
   else addExec(script, 'must', AT_FDCWD, `${root.binDir}/${initFile.name}`)
   return script.launch((cloneFlags & CLONE_NEWNET) | CLONE_NEWPID).pid
+}
+
+/**
+ * The file sets the last pid in the namespace of whoever writes to it. A kernel may lack the file,
+ * and then the next pid stays 2.
+ */
+function addNextPid(script: Script, pid: number, fds: DisposableStack): void {
+  const path = '/proc/sys/kernel/ns_last_pid'
+  const text = String(pid - 1)
+  const fd = syscall('openat', AT_FDCWD, path, O_WRONLY | O_CLOEXEC, 0)
+  if (fd >= 0) {
+    script.maybe('write', fds.adopt(fd, closeSync), text, text.length)
+    return
+  }
+  // Containers have a read-only /proc/sys. The file is opened as descriptor 0 in a new /proc.
+  script
+    .must('unshare', CLONE_NEWNS)
+    .maybe('mount', 'proc', '/proc', 'proc', MS_NOSUID | MS_NODEV | MS_NOEXEC, 0)
+    .maybe('close', 0)
+    .maybe('openat', AT_FDCWD, path, O_WRONLY, 0)
+    .maybe('write', 0, text, text.length)
 }
 
 /**

@@ -13,6 +13,7 @@ import { unmountBelow } from '../files/unmount.ts'
 import { openFilesHardMax, processesHardMax } from '../host/host.ts'
 import { openCgroups } from './cgroups/open.ts'
 import { Reaper } from './child.ts'
+import { Identities, readPidMax } from './identity.ts'
 import type { Refusal } from './namespaces/requirements.ts'
 import type { SandboxOptions } from './namespaces/root.ts'
 import { SharedPaths } from './namespaces/shared-paths.ts'
@@ -25,6 +26,8 @@ import { ownBlock, readIdMaps, UidRange } from './uids.ts'
 export interface HostOptions {
   readonly dataDir: string
   readonly config: ExecConfig
+  /** This node's id in its cluster. */
+  readonly nodeId?: () => number
   /** Called if fnd's systemd unit forbids it to create cgroups. */
   readonly onNotDelegated?: (detail: string) => void
   /** Called if fnd runs as root, and yet cannot isolate functions. */
@@ -88,6 +91,7 @@ export async function openHost(options: HostOptions): Promise<OpenedHost> {
     sandbox,
     cgroups: groups.cgroups,
     uids,
+    identities: new Identities(options.nodeId ?? (() => 1), readPidMax()),
     reaper: new Reaper(),
     limits: { openFilesMax, tmpBytesMax },
     pids: { ...processLimits, hostMax: Math.min(processesHardMax(), pidsLimitMax + 1), enforcedBy },

@@ -4,6 +4,7 @@ import type { DirectoryWatches } from '../files/directory-watches.ts'
 import { type FileUse, openFilesMaxFor } from '../instances/open-files.ts'
 import type { Cgroups } from './cgroups/cgroup.ts'
 import type { Reaper } from './child.ts'
+import type { Identities, Named } from './identity.ts'
 import { type PidsFacts, pidsLimitOn } from './pids-limit.ts'
 import type { ChildLimits, ChildSpec, Sandbox } from './sandbox.ts'
 import type { Stdio } from './stdio.ts'
@@ -13,6 +14,7 @@ export interface ProcessHost {
   readonly sandbox: Sandbox
   readonly cgroups: Cgroups | undefined
   readonly uids: UidRange
+  readonly identities: Identities
   readonly reaper: Reaper
   readonly limits: Omit<ChildLimits, 'pidsMax'>
   readonly pids: PidsFacts
@@ -25,7 +27,7 @@ export interface ProcessHost {
 }
 
 /** Determines a process's share of the CPU, its limit on processes, and what it can connect to. */
-export type Owner = Pick<StartSpec, 'appId' | 'milliCpus' | 'appNetwork' | 'isService' | 'service'>
+export type Owner = Named & Pick<StartSpec, 'appId' | 'milliCpus' | 'appNetwork' | 'service'>
 
 export interface ProcessSpec
   extends Pick<ChildSpec, 'path' | 'argv' | 'cwd' | 'fnDir' | 'network' | 'mounts' | 'tools'>,

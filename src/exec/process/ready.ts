@@ -13,6 +13,8 @@ import type { SandboxedProcess } from './sandboxed-process.ts'
 export interface ClientInfo {
   readonly fndUrl: string | undefined
   readonly fdk: FdkInfo
+  /** Whether the process is fnd's runtime. */
+  readonly isModule: boolean
 }
 
 /** Waits until the function listens. Rejects with `FndError`; the caller must then stop it. */
@@ -20,8 +22,8 @@ export async function waitUntilReady(
   sandboxed: SandboxedProcess,
   deadlineMs: number,
   signal: AbortSignal,
-  { fndUrl, fdk }: ClientInfo,
-): Promise<Pick<Instance, 'connect' | 'servesHttp' | 'takesOnlyEvents'>> {
+  { fndUrl, fdk, isModule }: ClientInfo,
+): Promise<Pick<Instance, 'connect' | 'servesHttp' | 'takesOnlyEvents' | 'answersEndQueries'>> {
   const plainTo = (target: string | number) => (limits: ExchangeLimits) =>
     new PlainClient(target, limits, fndUrl)
   const dirFd = sandboxed.openSocketsDir()
@@ -31,12 +33,14 @@ export async function waitUntilReady(
       if (listener?.kind === 'ready') {
         sandboxed.keep(listener.fd)
         const { protocol, path, servesHttp, takesOnlyEvents } = listener
-        if (protocol === 'server') return { connect: plainTo(path), servesHttp }
+        if (protocol === 'server')
+          return { connect: plainTo(path), servesHttp, answersEndQueries: isModule }
         if (protocol === 'fdk') return { connect: limits => new Client(path, limits), servesHttp }
         return {
           connect: limits => new RuntimeClient(path, limits, fdk),
           servesHttp,
           takesOnlyEvents,
+          answersEndQueries: isModule,
         }
       }
       if (listener?.kind === 'refused') {

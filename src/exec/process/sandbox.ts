@@ -10,7 +10,7 @@
  * `openSandbox` finds out which level the host allows.
  */
 
-import { closeSync, existsSync } from 'node:fs'
+import { closeSync } from 'node:fs'
 import { constants } from 'node:os'
 import { StartError } from '../../base/errors.ts'
 import {
@@ -26,6 +26,7 @@ import {
   CLONE_NEWUTS,
   MOUNT_ATTR_RDONLY,
   MOVE_MOUNT_F_EMPTY_PATH,
+  MS_BIND,
   MS_NODEV,
   MS_NOEXEC,
   MS_NOSUID,
@@ -44,9 +45,11 @@ import {
   TIOCSCTTY,
 } from '../../linux/constants.ts'
 import { SyscallError } from '../../linux/errors.ts'
+import { readOrEmpty } from '../../linux/own-cgroups.ts'
 import { lastFd, reap, Script, sigsetBytes, syscall } from '../../linux/syscall.ts'
+import type { Identity } from './identity.ts'
 import { addPause, launchWithInit, type Spawned } from './init.ts'
-import { addAccounts, readHostAccounts } from './namespaces/accounts.ts'
+import { accountsDir, addAccounts, readHostAccounts } from './namespaces/accounts.ts'
 import {
   probeRefusal,
   type Refusal,
@@ -61,8 +64,6 @@ import type { UidRange } from './uids.ts'
 
 export const sandboxNodeDir = '/.fnd/node'
 
-/** Java must be able to resolve the machine's own name, and this name resolves on every host. */
-const hostName = 'localhost'
 /** A mount on top of the host's file would disappear when the host replaces that file. */
 const functionMountPoints = [
   ...['.fnd/node/', '.fnd/node/lib/', '.fnd/node/bin/', '.fnd/node/bin/node'],
@@ -113,17 +114,20 @@ export interface ChildSpec {
   readonly isShell?: boolean
   /** Used by level `namespaces` only. */
   readonly uid: number
+  readonly identity: Identity
   readonly network: 'host' | 'none'
   /** The host directory to mount at /fn. */
   readonly fnDir: string | undefined
   readonly mounts?: Mounts | undefined
   /** Host paths to mount read-only, by their path in the sandbox, below `/.fnd`. */
   readonly tools?: Readonly<Record<string, string>> | undefined
-  /** The file to mount at /etc/hosts, instead of the host's. */
+  /** The file to mount at /etc/hosts, instead of a copy of the host's. It has the host name. */
   readonly hostsFile?: string | undefined
   /** A spare gets its /etc/hosts from `attach`. */
   readonly isSpare?: boolean
 }
+
+type Hosts = Pick<ChildSpec, 'hostsFile' | 'identity'>
 
 /** Starts children at one level of isolation. */
 export interface Sandbox {
@@ -137,7 +141,7 @@ export interface Sandbox {
   /** Returns when the child is past exec. Throws `SyscallError`. */
   spawn(child: ChildSpec): Spawned
   /** Mounts /fn and /etc/hosts in a running spare. */
-  attach(pid: number, fnDir: string, hostsFile: string | undefined): void
+  attach(pid: number, fnDir: string, hosts: Hosts): void
   /** Changes when a new child would see other files of the host than the running ones. */
   filesStamp(): string
   close(): void
@@ -265,26 +269,26 @@ class NamespaceSandbox implements Sandbox {
     script.maybe('unshare', CLONE_NEWCGROUP)
     this.#addRoot(script, child.limits.tmpBytesMax, this.#rootFor(child.mounts, fds))
     addAccounts(script, this.#accounts, child.uid, child.mounts?.home ?? '/tmp')
-    if (child.isSpare !== true) addHosts(script, child.hostsFile, fds)
+    if (child.isSpare !== true) addHosts(script, child, fds)
     child.mounts?.add(script, child.uid, fds, this.#shared)
     if (child.fnDir !== undefined) addMount(script, child.fnDir, '/fn', fds)
     for (const [target, source] of Object.entries(child.tools ?? {}))
       addMount(script, source, target, fds)
     addLimits(script, child, 'namespaces')
-    addIdentity(script, child.uid)
+    addIdentity(script, child.uid, child.identity.hostName)
     const net = child.network === 'none' ? CLONE_NEWNET : 0
     const flags = CLONE_NEWIPC | CLONE_NEWUTS | net
     addExec(script, child)
     const root = { fd: this.#templateFd('function'), binDir: this.binDir }
-    return launchWithInit(script, flags, root)
+    return launchWithInit(script, child.identity.pid, flags, root)
   }
 
-  attach(pid: number, fnDir: string, hostsFile: string | undefined): void {
+  attach(pid: number, fnDir: string, hosts: Hosts): void {
     using fds = new DisposableStack()
     const namespaceFd = fds.adopt(openNamespace(pid, 'mnt'), closeSync)
     const script = new Script().must('setns', namespaceFd, CLONE_NEWNS)
     addMount(script, fnDir, '/fn', fds)
-    addHosts(script, hostsFile, fds)
+    addHosts(script, hosts, fds)
     reap(script.launch(0).pid, true)
   }
 
@@ -343,7 +347,7 @@ class NamespaceSandbox implements Sandbox {
     using fds = new DisposableStack()
     this.#addRoot(script, 65_536, this.#templateFd('function'))
     addMount(script, this.#options.binDir, '/fn', fds)
-    addIdentity(script, uid)
+    addIdentity(script, uid, 'localhost')
     // If fnd runs in a chroot, entering a namespace leads to another root than the new one.
     script.must('chdir', this.binDir)
     // In a user namespace, some kernels refuse access to a child that has exited.
@@ -365,12 +369,18 @@ function addMount(script: Script, source: string, target: string, fds: Disposabl
   script.must('move_mount', fd, '', AT_FDCWD, target, MOVE_MOUNT_F_EMPTY_PATH)
 }
 
-function addHosts(script: Script, ownFile: string | undefined, fds: DisposableStack): void {
+/** Java and many others must be able to resolve the host name. */
+function addHosts(script: Script, { hostsFile, identity }: Hosts, fds: DisposableStack): void {
   const path = '/etc/hosts'
-  if (ownFile !== undefined || existsSync(path)) addMount(script, ownFile ?? path, path, fds)
+  if (hostsFile !== undefined) return addMount(script, hostsFile, path, fds)
+  const copy = `${accountsDir}/hosts`
+  script
+    .must('umask', 0o22)
+    .writeFile(copy, `${readOrEmpty(path).trimEnd()}\n127.0.0.1 ${identity.hostName}\n`)
+    .must('mount', copy, path, 0, MS_BIND, 0)
 }
 
-function addIdentity(script: Script, uid: number): void {
+function addIdentity(script: Script, uid: number, hostName: string): void {
   script
     .must('sethostname', hostName, hostName.length)
     .must('setgroups', 0, 0)

@@ -21,6 +21,7 @@ import { oomScores } from '../policy.ts'
 import type { Cgroup } from './cgroups/cgroup.ts'
 import type { Child } from './child.ts'
 import { freezeProcesses, processFinder } from './freeze.ts'
+import type { Identity } from './identity.ts'
 import { killAndWait } from './kill.ts'
 import { LimitWatch } from './limit-watch.ts'
 import { pidsLimitOn } from './pids-limit.ts'
@@ -68,6 +69,7 @@ export class SandboxedProcess implements MeasuredProcess {
   #pidsMax: number
   #limitWatch: LimitWatch | undefined
   readonly #uid: number
+  readonly #identity: Identity & Disposable
   readonly #socketsDir: string | undefined
   readonly #descriptors = new Set<number>()
   readonly #sockets: ProcessSockets | undefined
@@ -99,14 +101,15 @@ export class SandboxedProcess implements MeasuredProcess {
     this.#socketsDir = isNamespaced ? undefined : join(host.socketsDir, spec.name)
     this.listener = `unix:${this.#socketsDir ?? '/tmp/iofs'}/lsnr.sock`
     this.#uid = spec.sharedUid ?? host.uids.take()
+    this.#identity = host.identities.take(spec.owner)
     this.#cgroup = cgroup
     try {
       if (this.#socketsDir !== undefined) mkdirSync(this.#socketsDir, { mode: 0o700 })
       if (spec.memoryBytesMax !== undefined) this.limitMemory(spec.memoryBytesMax)
-      this.#network = spec.owner?.appNetwork?.addProcess(this.#uid, this.#note)
+      this.#network = this.#joinNetwork(spec.owner)
       const resources = { uid: this.#uid, listener: this.listener, network: this.#network }
       const spawn = (procsFiles: readonly string[]) =>
-        spawnProcess(host, spec, { ...resources, procsFiles })
+        spawnProcess(host, spec, { ...resources, identity: this.#identity, procsFiles })
       const spawned = cgroup?.spawnInside(spawn) ?? spawn([])
       this.child = spawned.child
       this.tickets = spawned.tickets
@@ -303,9 +306,14 @@ export class SandboxedProcess implements MeasuredProcess {
 
   /** Gives a spare its code, and the network of its app. */
   attach(fnDir: string, owner: Owner): void {
-    this.#network = owner.appNetwork?.addProcess(this.#uid, this.#note)
+    this.#network = this.#joinNetwork(owner)
     if (this.#network !== undefined) this.#sockets?.connect(this.#network)
-    this.#host.sandbox.attach(this.child.pid, fnDir, this.#network?.hostsFile)
+    const hosts = { hostsFile: this.#network?.hostsFile, identity: this.#identity }
+    this.#host.sandbox.attach(this.child.pid, fnDir, hosts)
+  }
+
+  #joinNetwork(owner: Owner | undefined): NetworkedProcess | undefined {
+    return owner?.appNetwork?.addProcess(this.#uid, this.#note, this.#identity.hostName)
   }
 
   /** Opens the directory in which the function creates its socket. */
@@ -437,6 +445,7 @@ export class SandboxedProcess implements MeasuredProcess {
       () => this.#socketsDir === undefined || removeTree(this.#socketsDir),
       () => this.#network?.[Symbol.dispose](),
       () => this.#host.uids.release(this.#uid),
+      () => this.#identity[Symbol.dispose](),
     ])
   }
 }

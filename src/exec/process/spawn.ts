@@ -6,6 +6,7 @@ import { makePipe, makeSharedMemory } from '../../linux/syscall.ts'
 import { Tickets, ticketsBytes } from '../../runtime/tickets.ts'
 import type { NetworkedProcess } from '../network.ts'
 import { Child } from './child.ts'
+import type { Identity } from './identity.ts'
 import { pidsLimitOn, uidProcessesMaxOn } from './pids-limit.ts'
 import { killAll } from './proc.ts'
 import { openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
@@ -16,6 +17,7 @@ import { openChannel, receiveWatch } from './sockets/socket-calls.ts'
 /** What the host has set aside for one process. */
 export interface SpawnResources {
   readonly uid: number
+  readonly identity: Identity
   /** FN_LISTENER as the process sees it. */
   readonly listener: string
   readonly network: NetworkedProcess | undefined
@@ -36,7 +38,7 @@ export interface SpawnedProcess {
 export function spawnProcess(
   host: ProcessHost,
   spec: ProcessSpec,
-  { uid, listener, network, procsFiles }: SpawnResources,
+  { uid, identity, listener, network, procsFiles }: SpawnResources,
 ): SpawnedProcess {
   const { sandbox, reaper } = host
   const opened: number[] = []
@@ -81,6 +83,7 @@ export function spawnProcess(
       bindsFd: channel?.childFd ?? -1,
       limits: childLimitsOf(host, spec),
       uid,
+      identity,
       hostsFile: network?.hostsFile,
       isSpare: spec.owner === undefined,
     })

@@ -157,11 +157,12 @@ export class CallOutput implements OutputSink {
   }
 
   /** Adds a line of fnd's own. No limit drops it, and it is not joined to an unfinished line. */
-  note(instanceId: string, text: string): void {
+  note(instanceId: string, text: string, callId?: string): void {
     const instance = this.#instances.get(instanceId) ?? this.#trackUnknown(instanceId)
     instance.expireLastCall(this.#clock.monotonicMs())
     const bytes = encoder.encode(`fnd: ${text}`)
-    const line = instance.lineOf(instance.currentCallId, 'stderr', this.#clock.nowMs(), bytes)
+    const owner = callId ?? instance.currentCallId
+    const line = instance.lineOf(owner, 'stderr', this.#clock.nowMs(), bytes)
     this.#exceptions?.read(instanceId, '', bytes)
     this.#linesTotal += 1
     if (instance.source.fnId === '') instance.holdBack(line)

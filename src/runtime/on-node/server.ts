@@ -14,8 +14,10 @@ export function serveCalls(path: string, calls: Calls): CallServer {
     const callId = String(incoming.headers['fn-call-id'] ?? '')
     calls.ids.run(callId, serveCall, calls, incoming, outgoing)
   })
-  server.listen(path)
+  server.on('connection', socket => socket.unref()).listen(path)
   return {
+    ref: () => server.ref(),
+    unref: () => server.unref(),
     stop: isForced =>
       new Promise(resolve => {
         server.close(resolve)

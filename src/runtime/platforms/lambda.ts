@@ -7,6 +7,8 @@ import { encodeResponse, encodeValue } from '../encode.ts'
 import { isRequestListener } from '../node.ts'
 import { documentIn, finalFailureResponse, queuedCallOf, retryResponse } from '../queued.ts'
 import { allowsBody } from '../responses.ts'
+import { runningHandlers } from '../running.ts'
+import { eventLoopWait, waitForHandler } from '../stopping.ts'
 import { httpEventOf, routesOf } from './lambda-http.ts'
 import { arnOf, directEventOf, reportsFailure, sqsEventOf, takesSqs } from './lambda-sources.ts'
 import { addNetlifyFields, isNetlify } from './netlify.ts'
@@ -78,8 +80,8 @@ export function lambdaCaller(handler: LambdaHandler, env: Env): (call: Call) => 
     const context = contextOf(call, env)
     if (isHttp && isNetlify()) addNetlifyFields(event as object, context, call.url ?? rootUrl)
     if (handler[streams] === true)
-      return encodeResponse(await invokeStreaming(handler, event, context))
-    const value = await invoke(handler, event, context)
+      return encodeResponse(await invokeStreaming(handler, event, context, call))
+    const value = await invoke(handler, event, context, call)
     if (isMessage && reportsFailure(value))
       return encodeResponse(retryResponse('The handler returned batchItemFailures.'))
     const isResponse = /^\d{3}$/.test(String((value as LambdaResponse | undefined)?.statusCode))
@@ -100,15 +102,24 @@ function asJson(value: unknown): unknown {
 }
 
 /** The handler's result, from its promise or from the callback of older handlers. */
-function invoke(handler: LambdaHandler, event: unknown, context: Context): Promise<unknown> {
+function invoke(
+  handler: LambdaHandler,
+  event: unknown,
+  context: Context,
+  call: Call,
+): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const callback: Callback = (error, value) => {
+    const done: Callback = (error, value) => {
       if (error === null || error === undefined) resolve(value)
       else reject(error)
     }
-    context.done = callback
-    context.succeed = (value: unknown) => callback(null, value)
-    context.fail = (error: unknown) => callback(error ?? new Error('failed'))
+    const callback: Callback = (error, value) => {
+      if (context.callbackWaitsForEmptyEventLoop) eventLoopWait.extend(deadlineOf(call))
+      done(error, value)
+    }
+    context.done = done
+    context.succeed = resolve
+    context.fail = (error: unknown) => reject(error ?? new Error('failed'))
     const value = handler(event, context, callback)
     if (value instanceof Promise) value.then(resolve, reject)
     // An arrow function returns the timer or request from which it is going to call back.
@@ -129,18 +140,23 @@ function isHandle(value: unknown): boolean {
   return value instanceof Object && !('then' in value) && value.constructor !== Object
 }
 
-function contextOf({ request: { headers }, traceContext }: Call, env: Env): Context {
-  const deadlineMs = Date.parse(headers.get('fn-deadline') ?? '')
+function deadlineOf({ request }: Call): number {
+  return Date.parse(request.headers.get('fn-deadline') ?? '')
+}
+
+function contextOf(call: Call, env: Env): Context {
+  const { request, traceContext } = call
+  const deadlineMs = deadlineOf(call)
   const name = env.FN_FN_NAME ?? ''
   const context = {
     functionName: name,
     functionVersion: '$LATEST',
     invokedFunctionArn: arnOf('lambda', `function:${name}`),
     memoryLimitInMB: env.FN_MEMORY ?? '',
-    awsRequestId: headers.get('fn-call-id') ?? '',
+    awsRequestId: request.headers.get('fn-call-id') ?? '',
     logGroupName: `/aws/lambda/${name}`,
     logStreamName: '$LATEST',
-    callbackWaitsForEmptyEventLoop: false,
+    callbackWaitsForEmptyEventLoop: true,
     getRemainingTimeInMillis: () => Math.max(0, deadlineMs - Date.now()),
   }
   return traceContext === undefined ? context : { traceContext, ...context }
@@ -192,8 +208,9 @@ async function invokeStreaming(
   handler: LambdaHandler,
   event: unknown,
   context: object,
+  call: Call,
 ): Promise<Response> {
-  const { PassThrough, Readable } = require('node:stream') as typeof import('node:stream')
+  const { PassThrough } = require('node:stream') as typeof import('node:stream')
   const stream: Stream = new PassThrough()
   // Before the response has begun nothing else listens, and an error would end the process.
   stream.on('error', () => undefined)
@@ -202,15 +219,16 @@ async function invokeStreaming(
     type = text
   }
   const begun = new Promise(resolve => stream.once('readable', resolve).once('end', resolve))
-  const call = handler as unknown as (event: unknown, out: Stream, context: object) => unknown
-  const done = Promise.resolve(call(event, stream, context))
+  const run = handler as unknown as (event: unknown, out: Stream, context: object) => unknown
+  const done = Promise.resolve(run(event, stream, context))
+  const body = followStream(stream, done, call)
   done.catch(error => {
     console.error('Error in function:', error)
     stream.destroy(error as Error)
   })
   await Promise.race([begun, done.then(() => begun)])
   const result = stream[prelude] ?? { headers: { 'content-type': type } }
-  return streamedResponse(Readable.toWeb(stream) as unknown as ReadableStream, result)
+  return streamedResponse(body, result)
 }
 
 function streamedResponse(body: ReadableStream, result: LambdaResponse): Response {
@@ -219,4 +237,32 @@ function streamedResponse(body: ReadableStream, result: LambdaResponse): Respons
   // The handler may wait until its output has been read. Its errors have been logged already.
   body.pipeTo(new WritableStream()).catch(() => undefined)
   return new Response(null, init)
+}
+
+/**
+ * Returns what the handler writes as the body of a response. As on AWS, the handler does not notice
+ * when that loses its reader, and the call lasts until it has both returned and ended its stream.
+ */
+function followStream(stream: Stream, done: Promise<unknown>, call: Call): ReadableStream {
+  const { headers, signal } = call.request
+  const closed = new Promise(resolve => stream.once('finish', resolve).once('close', resolve))
+  runningHandlers.addUntil(headers.get('fn-call-id') ?? '', Promise.all([done, closed]))
+  waitForHandler(done, deadlineOf(call))
+  const chunks = stream[Symbol.asyncIterator]()
+  const discardRest = async () => {
+    // The pause lets other work run beside a handler that writes without end.
+    while (!(await chunks.next().catch(() => ({ done: true }))).done)
+      await new Promise(setImmediate)
+  }
+  if (signal.aborted) void discardRest()
+  else signal.addEventListener('abort', discardRest)
+  const source: Bun.UnderlyingSource<Uint8Array> = {
+    async pull(controller) {
+      const next = await chunks.next()
+      if (next.done === true) controller.close()
+      else controller.enqueue(next.value)
+    },
+    cancel: () => void discardRest(),
+  }
+  return new ReadableStream(source, { highWaterMark: 0 })
 }

@@ -202,12 +202,13 @@ describe('cold', () => {
     expect(driver).toMatchObject({ started: 1, runs: 3 })
   })
 
-  test('a call is aborted when its caller disconnects', async () => {
-    const { call, driver } = open(['sleep', '1000'], { format: 'default' })
+  test('a call runs on when its caller disconnects', async () => {
+    const { call, driver, runner } = open(['sleep', '1000'], { format: 'default' })
     const caller = new AbortController()
     const result = call('', '/t/demo/x', caller.signal)
     await until(() => driver.runs === 1, 'the call runs')
     caller.abort()
     expect(await textOf(await result)).toStartWith('444 client-gone')
+    expect(runner.calls().map(({ state }) => state)).toEqual(['running'])
   })
 })

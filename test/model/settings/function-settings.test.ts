@@ -307,7 +307,6 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'depends-on': ['service'],
   'ignore-health-of': ['service'],
   'health-path': ['service'],
-  'start-timeout': ['service'],
   disk: ['directory', 'service'],
   processes: ['service'],
   'release-timeout': ['service'],

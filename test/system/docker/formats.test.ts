@@ -87,7 +87,7 @@ describe('containers', () => {
     } as never)
   })
 
-  test('default: a caller that disconnects stops the container', async () => {
+  test('default: an aborted exchange stops the container', async () => {
     const env = { MODE: 'sleep' }
     const { client } = await open('fn-default:1', { format: 'default', env })
     const exchange = client.exchange(

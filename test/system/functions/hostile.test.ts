@@ -48,8 +48,10 @@ describe('a hostile function in the namespace sandbox', () => {
       'ids',
     )
     expect(uid).toBeGreaterThanOrEqual(0x6000_0000)
-    expect([gid, groups, pid]).toEqual([uid, [], 2])
-    expect((await attempt<number[]>(other, 'ids'))[0]).not.toBe(uid)
+    expect([gid, groups]).toEqual([uid, []])
+    const [otherUid, , , otherPid] = await attempt<number[]>(other, 'ids')
+    expect(otherUid).not.toBe(uid)
+    expect(otherPid).not.toBe(pid)
     const status = await attempt(instance, 'read', '/proc/self/status')
     for (const line of ['CapEff', 'CapPrm', 'CapBnd', 'CapAmb', 'CapInh']) {
       expect(status.value).toMatch(new RegExp(`${line}:\\s0{16}`))
@@ -62,7 +64,8 @@ describe('a hostile function in the namespace sandbox', () => {
 
   test('sees and signals only its own processes', async () => {
     const instance = await start()
-    expect(await attempt<unknown>(instance, 'processes')).toEqual([1, 2])
+    const [, , , ownPid] = await attempt<number[]>(instance, 'ids')
+    expect(await attempt<unknown>(instance, 'processes')).toEqual([1, ownPid])
     for (const pid of [process.pid, neighbour.pid]) {
       expect(await attempt(instance, 'kill', pid)).toEqual({ worked: false, value: 'ESRCH' })
     }
@@ -80,7 +83,7 @@ describe('a hostile function in the namespace sandbox', () => {
     expect(env).not.toContain(testDir.dataDir)
     const seen = await attempt(instance, 'run', 'cat /proc/1/environ; ls -l /proc/1/fd')
     expect(seen.text).not.toContain(testDir.dataDir)
-    expect(await attempt<unknown>(instance, 'host')).toBe('localhost')
+    expect(await attempt<unknown>(instance, 'host')).toMatch(/^fnd-[\da-f]{6}-\d+-\d+$/)
   })
 
   test("has no network, not even loopback, with network 'none'", async () => {

@@ -90,7 +90,7 @@ const functionHints = [
   bunApiHint,
   [
     'init-timeout',
-    'it must listen on $PORT or a fixed port; if it starts slowly, raise FND_HOT_START_TIMEOUT_MSECS',
+    'it must listen on $PORT or a fixed port; if it starts slowly, raise --start-timeout',
   ],
 ] as const
 

@@ -103,9 +103,8 @@ export const service = {
     since: 6,
     type: seconds(1, 600),
     default: 60,
-    help: 'time that a web service has for its first response, in seconds or with a unit',
+    help: 'time that a web service has for its first response, or a function (by default 10) to start, in seconds or with a unit',
     restarts: false,
-    ignoredWhen: isNotService,
   },
   tcpPorts: {
     name: 'tcp',
