@@ -44,16 +44,10 @@ test('every link to a section of a page has a heading', () => {
   expect(links.filter(({ target, anchor }) => !anchorsOf(target).includes(anchor))).toEqual([])
 })
 
-/** Released binaries and their units print these paths. */
-const movedPages = [
-  ...['bundles', 'configuration', 'production'].map(name => `docs/${name}.md`),
-  ...['bundles', 'containers', 'isolation', 'service'].map(name => `docs/reference/${name}.md`),
-]
-
 test('docs/README.md links to every page of the manual', () => {
   const index = textOf('docs/README.md')
   const paths = filesOf('docs/**/*.md')
-    .filter(page => !/README|decisions/.test(page) && !movedPages.includes(page))
+    .filter(page => !/README|decisions/.test(page))
     .map(page => relative('docs', page))
   expect(paths).toContain('reference/cli.md')
   expect(paths.filter(path => !index.includes(`(${path})`))).toEqual([])
@@ -66,16 +60,10 @@ test('each page of the guide leads to the next', () => {
   expect(nextPages).toEqual([...names.slice(1), undefined])
 })
 
-test('the pages that released binaries and their units name point to their successors', () => {
-  for (const page of movedPages) expect(textOf(page)).toMatch(/^This page has moved to \[/)
-  expect(pages).toContain('docs/guide/operations.md')
-  expect(pages).toContain('docs/reference/configuration.md')
-})
-
 test('the pages that the source and the packaging name exist', () => {
   const texts = ['src/**/*.ts', 'packaging/**/*'].flatMap(filesOf).map(textOf)
   const named = texts.flatMap(text => text.match(/\bdocs\/[\w/-]+\.md/g) ?? [])
-  expect(named).toContain('docs/production.md')
+  expect(named).toContain('docs/guide/production.md')
   expect(named.filter(page => !pages.includes(page))).toEqual([])
 })
 

@@ -5,6 +5,7 @@
  */
 import { afterAll } from 'bun:test'
 import { versionShownBy } from '../src/cli/provenance.ts'
+import { floor } from '../src/model/floor.ts'
 
 // Most test files end before compiling their code has paid off.
 Bun.unsafe.setJITPolicy(10)
@@ -35,8 +36,9 @@ globalThis.fetch = new Proxy(fetch, {
   async apply(send, _this, [input, init]: Parameters<typeof fetch>) {
     const response = await send(input, init)
     const isJson = response.headers.get('content-type')?.startsWith('application/json')
-    // Functions and the first releases show no version.
-    if (isJson && versionShownBy(response) && response.headers.get('server') !== 'mock') {
+    // Functions show no version, and releases below the floor have other definitions.
+    const isDefined = (versionShownBy(response) ?? 0) >= floor.commandVersion
+    if (isJson && isDefined && response.headers.get('server') !== 'mock') {
       recordWhenRead(init?.method ?? (input instanceof Request ? input.method : 'GET'), response)
     }
     return response
@@ -48,7 +50,7 @@ afterAll(async () => {
   const { checkResponse } = await import('./api/responses.ts')
   const { ownCommandVersion } = await import('../src/store/state/codec.ts')
   for (const exchange of exchanges.values()) {
-    // An earlier release may have sent it, unless the cluster is at this release's version.
+    // The last release may have sent it, unless the cluster is at this release's version.
     const isCurrent = (versionShownBy(exchange[2]) ?? 0) >= ownCommandVersion
     checkResponse(...exchange, isCurrent ? 'current' : 'any')
   }

@@ -199,6 +199,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'cluster/recover',
     'upgrade/promises',
     'upgrade/migration',
+    'upgrade/under-load',
   ],
   systemd: ['system/service/'],
   tls: ['system/tls/', 'recipes/domain'],

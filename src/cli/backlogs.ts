@@ -9,11 +9,7 @@ import { requireFn } from './objects.ts'
 export const idPattern = /^[\dA-Z]{26}$/
 
 export async function listBacklogs(client: FndClient): Promise<readonly WireBacklog[]> {
-  const response = await client.open('GET /fnd/v1/queues')
-  // A server of an older release has no such route.
-  if (response.status === 404) return []
-  if (!response.ok) throw await client.failure(response)
-  return (await response.json()).items
+  return (await client.request('GET /fnd/v1/queues')).items
 }
 
 /** Returns the ids of the function, and of the deleted ones of its name that still have calls. */

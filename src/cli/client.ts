@@ -69,7 +69,7 @@ export type RolloutRoute = Extract<
   | `${'PUT' | 'POST' | 'DELETE'} ${string}/redis${'' | '/rotate' | '/flush'}`
 >
 
-/** Older servers send no code. */
+/** A notice in a header has no code. */
 export interface ReceivedNotice {
   readonly code?: string
   readonly message: string
@@ -132,12 +132,12 @@ export class FndClient {
     this.#unannounced = this.#config.context?.name
   }
 
-  /** Undefined for the admin token, which an older server would pass on to a function. */
+  /** Undefined for the admin token. */
   get accessToken(): string | undefined {
     return this.#token?.startsWith(tokenPrefix) ? this.#token : undefined
   }
 
-  /** Any kind of token. Only a server that has private functions may get it with a call. */
+  /** Any kind of token. */
   get token(): string | undefined {
     return this.#token
   }
@@ -434,7 +434,7 @@ function isChange({ method = 'GET' }: Request): boolean {
 /** Takes the notices out of the response, so that the rest is the body that its route defines. */
 async function splitNotices(response: Response): Promise<[Response, ReceivedNotice[]]> {
   if (response.headers.get('preference-applied') !== noticesPreference) {
-    // Older servers and downloads have them in a header.
+    // Downloads have them in a header.
     const header = response.headers.get(noticesHeader)
     return [response, header === null ? [] : [{ message: decodeURIComponent(header) }]]
   }

@@ -12,7 +12,7 @@ import type { Session } from './session.ts'
 export interface StartedRollouts {
   /** The path that lists them. */
   readonly path: string
-  /** Older servers send none. */
+  /** Undefined if the change itself has started none. */
   readonly id: string | undefined
   /** When the change was sent, by `performance.now()`. */
   readonly sentMs: number

@@ -3,7 +3,6 @@ import { CliError, type ExitReason } from '../base/cli-error.ts'
 import { type ErrorCode, withTrueBounds } from '../base/errors.ts'
 import { tryParseJson } from '../base/parse/json-text.ts'
 import { fieldsOf } from '../base/shape.ts'
-import { allowFromSetting, isolatedSetting } from '../model/network/app-network.ts'
 
 /** What the client knows about the token that it has sent. */
 export interface SentToken {
@@ -47,9 +46,7 @@ export function serverError(
   const body = fieldsOf(tryParseJson(text))
   const code = typeof body.code === 'string' ? body.code : undefined
   const reason = exitReasonOf(status)
-  // The server writes `function web: …` for a service too, because released clients match that.
-  const neutral = body.fn ? messageOf(text).replace(/^function /, '') : messageOf(text)
-  const message = withTrueBounds(neutral) || `the server responded with status ${status}`
+  const message = withTrueBounds(messageOf(text)) || `the server responded with status ${status}`
   if (reason === 'unauthorized' && token.kind === 'access') {
     const hint =
       body.field === 'app' ? otherAppHint : 'an admin can list and create tokens with: fnd tokens'
@@ -66,21 +63,9 @@ export function serverError(
       hint: "raise the proxy's limit; in nginx, set client_max_body_size 0",
     })
   }
-  if (lacksAppNetworks(message)) {
-    return new CliError(reason, 'the server is too old for the settings isolated and allow-from', {
-      code,
-      hint: 'upgrade fnd on every node and retry, or remove them from the command or app.yaml',
-    })
-  }
   const retryAfter = headers.get('retry-after')
   const hint = hints.get(code) ?? (retryAfter === null ? undefined : `try again in ${retryAfter} s`)
   return new CliError(reason, message, { code, hint })
-}
-
-/** Every release lists the settings that it knows, and only those of an app have the invoke key. */
-function lacksAppNetworks(message: string): boolean {
-  const [, key] = /^(\S+) is not a setting .*fnd\.io\/invoke-key/.exec(message) ?? []
-  return key === isolatedSetting || key === allowFromSetting
 }
 
 export function hasCode(error: unknown, ...codes: readonly ErrorCode[]): boolean {

@@ -39,10 +39,7 @@ export async function listServices(
 ): Promise<readonly WireService[]> {
   const consistency = isAfterChange ? undefined : 'local'
   const query = { fn_ids: fnIds?.join(), consistency }
-  const response = await client.open('GET /fnd/v1/services', { query })
-  if (response.status === 404) return []
-  if (!response.ok) throw await client.failure(response)
-  return (await response.json()).items
+  return (await client.request('GET /fnd/v1/services', { query })).items
 }
 
 /** Waits until the services have settled. Throws `CliError` if the expectation is not met. */

@@ -17,7 +17,6 @@ const isFnInstances = is.object({
   instances: is.array(
     is.object({ id: is.text, pid: is.number, memory_bytes: is.nullable(is.number) }),
   ),
-  // Older nodes send none of the rest.
   serves_http: is.optional(is.boolean),
   connections: is.optional(is.count),
   restarts: is.optional(is.count),
@@ -61,8 +60,8 @@ export function shareInstances(
       ...sumCounts(all),
       data_file: all.find(one => one.data_file)?.data_file,
       serves_http: all.find(one => one.serves_http !== undefined)?.serves_http,
-      connections: sumIfKnown(all.map(one => one.connections)),
-      restarts: sumIfKnown(all.map(one => one.restarts)),
+      connections: all.reduce((sum, one) => sum + (one.connections ?? 0), 0),
+      restarts: all.reduce((sum, one) => sum + (one.restarts ?? 0), 0),
       instances: sorted.flatMap(({ node, value }) =>
         value.instances.map(instance => ({ ...instance, node })),
       ),
@@ -92,12 +91,6 @@ export function localInstances(
       .flatMap(key => runner.pool.instancesOf(key))
       .map(({ id, pid, memoryBytes }) => ({ id, pid, memory_bytes: memoryBytes ?? null })),
   }
-}
-
-/** A sum without the share of an older node would look exact, and be wrong. */
-function sumIfKnown(values: readonly (number | undefined)[]): number | undefined {
-  if (values.includes(undefined)) return undefined
-  return values.reduce<number>((total, value) => total + (value ?? 0), 0)
 }
 
 function sumCounts(all: readonly Counts[]): Counts {

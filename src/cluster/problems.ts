@@ -144,8 +144,6 @@ async function fetchProblems(
     return await problemsMethod.call(peers, id, { ageMsMax })
   } catch (cause) {
     if (!(cause instanceof FndError)) throw cause
-    // Older releases lack the method. The warning about mixed versions names those nodes.
-    const problems = cause.code === 'peer-method-unknown' ? [] : [unresponsive]
-    return { problems, isRefreshing: false }
+    return { problems: [unresponsive], isRefreshing: false }
   }
 }

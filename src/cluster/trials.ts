@@ -101,7 +101,6 @@ export function openTrials(
     if (manifest.kind !== 'service')
       return node === selfId ? exec.tryStart(app, fn, hosts, siblings) : start()
     if (manifest.processes.web === undefined) return { servesHttp: false }
-    // A node of an older release would start it.
     return postponeTrial(spec) ?? withRuntime(fn, start())
   }
   return { tryStart, nodesFor, nodeVersions }

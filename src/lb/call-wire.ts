@@ -14,7 +14,6 @@ export interface CallHead {
   readonly length: number | undefined
   /** Header lines for the function, including those that identify the caller. */
   readonly headers: string
-  /** Sent only when every node has command version 6. */
   readonly pin?: Pin | undefined
   /** Whole milliseconds. */
   readonly earlierWaitMs?: number | undefined

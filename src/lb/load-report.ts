@@ -15,10 +15,7 @@ export interface NodeLoad {
   readonly waiting: number
   /** By app: the free and idle memory within its quota. An absent app has room. */
   readonly quotaRoomMb?: Readonly<Record<string, number>>
-  /**
-   * By function: the size of each service for whose first instance the node has no free memory.
-   * Older nodes lack the field, and count a service's limit.
-   */
+  /** By function: the size of each service for whose first instance the node lacks memory. */
   readonly needsMb?: Readonly<Record<string, number>>
   /** The node is stopping or drained, and has handed its warm functions off. */
   readonly isDraining?: boolean

@@ -28,7 +28,7 @@ export interface ProcessHost {
   readonly node: number
   /** Free, or held by idle instances; 0 on a node that drains. */
   readonly memoryMbAvailable: number
-  /** What a process would count there, by `typeKeyOf`. Older nodes count its limit. */
+  /** What a process would count there, by `typeKeyOf`. Otherwise its limit counts. */
   readonly needsMb?: Readonly<Record<string, number>> | undefined
   /** What is available within the quota, by app. An absent app has all of its quota. */
   readonly quotaRoomMb?: Readonly<Record<string, number>> | undefined

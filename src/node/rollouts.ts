@@ -135,7 +135,7 @@ function lacksStart(
   route: FnRoute,
   reports: readonly NodeReport[],
 ): boolean {
-  // Older members would refuse the field.
+  // A stored rollout of an older release has no version.
   if (route.rollout?.previous.version === undefined) return false
   if (exec.specs.isStatic(route) || !exec.specs.takesRequests(route)) return false
   return isStopped(route.fn) || reports.every(({ state }) => state !== 'ready')

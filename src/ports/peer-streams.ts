@@ -2,8 +2,7 @@
  * Carries the connections from one node to another over a single link. Each frame begins with the
  * id of its stream. `open` is followed by `ready` or `cancel`; then both directions send `piece`,
  * `credit` for the bytes that they have passed on, `bodyEnd` for a half-close, and `cancel`. A
- * `cancel` is an orderly close, unless one more byte names a failure. Nodes up to 0.8.0 neither
- * send nor read that byte.
+ * `cancel` is an orderly close, unless one more byte names a failure.
  */
 import { contain } from '../base/faults.ts'
 import * as is from '../base/shape.ts'

@@ -9,7 +9,7 @@ export interface ProcessReport extends ProcessId {
   restarts: number
   /** Why it last ended by itself, or could not start. */
   lastExit: string | null
-  /** The number of recent crashes; 0 once a run is stable. Older nodes do not send it. */
+  /** The number of recent crashes; 0 once a run is stable. */
   crashes?: number
   /** The length of the present run. Absent unless it is running. */
   upMs?: number | undefined

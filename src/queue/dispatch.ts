@@ -17,7 +17,7 @@ export const isGrant = is.object({
   id: is.where(is.text, id => id.length === 26),
   attempt: is.integer,
   token: is.where(is.number, Number.isInteger),
-  /** The call's wait so far, and in a report its whole wait. Nodes up to 0.5.0 do not set it. */
+  /** The call's wait so far, and in a report its whole wait. */
   waitedMs: is.optional(is.number),
   /** Set in a survey, for an attempt that has begun. Its call may have been deleted since. */
   running: is.optional(is.object({ fnId: is.text, orderKey: is.text })),

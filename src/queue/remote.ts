@@ -21,11 +21,7 @@ const commitTimeoutMs = 4000
 
 const isGrants = is.array(isGrant)
 
-/** Releases up to 0.2 only say `hasCallers`, and only in a survey. */
-const pressureFields = {
-  pressure: is.optional(is.nullable(is.number)),
-  hasCallers: is.optional(is.boolean),
-}
+const pressureFields = { pressure: is.optional(is.nullable(is.number)) }
 
 const isReceipt = is.objectOf<Receipt>({
   index: is.count,
@@ -47,7 +43,7 @@ const isReceipt = is.objectOf<Receipt>({
 
 const runMethod = new PeerMethod('queue.run', {
   request: inHead(is.object({ term: is.count, index: is.count, grants: isGrants })),
-  response: inHead(is.nullable(is.object(pressureFields))),
+  response: inHead(is.object(pressureFields)),
   timeoutMs: consumerTimeoutMs,
 })
 const surveyMethod = new PeerMethod('queue.survey', {
@@ -73,7 +69,7 @@ const reportMethod = new PeerMethod('queue.report', {
 
 export function remoteConsumer(peers: Pick<Peers, 'call'>, node: number): ConsumerPort {
   return {
-    run: async request => pressureOf((await runMethod.call(peers, node, request)) ?? {}),
+    run: async request => pressureOf(await runMethod.call(peers, node, request)),
     async survey(request) {
       const held = await surveyMethod.call(peers, node, request)
       return { grants: held.grants, ...pressureOf(held) }
@@ -99,10 +95,7 @@ export function remoteLeader(peers: Pick<Peers, 'call'>, node: number): LeaderPo
 export function queueHandlers(consumer: ConsumerPort, leader: LeaderPort): PeerHandlers['calls'] {
   return {
     ...runMethod.serve(request => consumer.run(request)),
-    ...surveyMethod.serve(async request => {
-      const held = await consumer.survey(request)
-      return { ...held, hasCallers: held.pressure !== undefined }
-    }),
+    ...surveyMethod.serve(request => consumer.survey(request)),
     ...runningMethod.serve(ids => consumer.running(ids)),
     ...commitMethod.serve(({ body }) => leader.commit(parseCommand(body))),
     ...reportMethod.serve(({ head: grants, body }, from) => {
@@ -126,9 +119,8 @@ function parseCommand(bytes: Uint8Array): QueueCommand {
   }
 }
 
-function pressureOf({ pressure, hasCallers }: is.Fields<typeof pressureFields>): NodePressure {
-  if (typeof pressure === 'number') return { pressure }
-  return { pressure: hasCallers === true ? Number.POSITIVE_INFINITY : undefined }
+function pressureOf({ pressure }: is.Fields<typeof pressureFields>): NodePressure {
+  return { pressure: pressure ?? undefined }
 }
 
 function invalid(field: string): never {

@@ -67,8 +67,6 @@ export interface ExecutionContext {
   readonly nowMs: number
   readonly limits: ExecutionLimits
   readonly counters: KeyCounters
-  /** Whether every node can read a string that lies in pages. */
-  readonly mayPageStrings: boolean
   readonly work: WorkLimits
   /** The size of all the app's rows. */
   usedBytes(): number

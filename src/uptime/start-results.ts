@@ -4,12 +4,11 @@
  * would show.
  */
 
-import { FndError, ignoreOperational, isErrorCode } from '../base/errors.ts'
+import { FndError, isErrorCode } from '../base/errors.ts'
 import * as is from '../base/shape.ts'
 import { sleep } from '../base/time/wait.ts'
 import { inBody, inHead } from '../cluster/link/formats.ts'
 import { type GatherResult, PeerMethod } from '../cluster/link/peer-method.ts'
-import { warmMethod } from '../cluster/load-methods.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { Trial } from '../exec/instances/trial.ts'
@@ -133,7 +132,6 @@ export class StartResults {
     const isRepair = scope === 'repair'
     const index = readBarrier.appliedIndex
     let awaitsRollout = scope === 'rollout'
-    let hasAskedHome = false
     let pendingMs = performance.now()
     while (!signal.aborted && performance.now() - sinceMs < rolloutMsMax) {
       const ageMs = Math.ceil(performance.now() - sinceMs)
@@ -154,20 +152,11 @@ export class StartResults {
         pendingMs = performance.now()
       else if (isRepair) return undefined
       else if (hasVolume(route) && !home) await this.#exec.volumes.requireHome(route)
-      else if (home !== undefined && missing.includes(home)) {
-        if (hasAskedHome) return undefined
-        hasAskedHome = true
-        await this.#startOnOlder(home, route)
-      } else if (performance.now() - pendingMs > idleMsMax) return undefined
+      else if (home !== undefined && missing.includes(home)) return undefined
+      else if (performance.now() - pendingMs > idleMsMax) return undefined
       await sleep(clock, pollMs)
     }
     return undefined
-  }
-
-  /** A node of an older release reports no result, but the state of the service will show it. */
-  async #startOnOlder(node: number, { fn }: FnRoute): Promise<void> {
-    const targets = [{ id: fn.id, places: 1 }]
-    await warmMethod.call(this.#cluster.peers, node, targets).catch(ignoreOperational)
   }
 
   /** Starts the service if that is this node's task, and reports. */

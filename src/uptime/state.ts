@@ -69,7 +69,7 @@ const visitorWaitMsMax = 30_000
 
 const unknown: Verdict = {
   state: 'unknown',
-  reason: 'a node did not report in time, or runs an older fnd',
+  reason: 'a node did not report in time',
 }
 
 const obstacleHints: Readonly<Record<string, string>> = {

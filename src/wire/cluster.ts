@@ -1,7 +1,7 @@
 /** Nodes, membership, backups and certificates. */
 import { t } from 'elysia'
 import { joinTokenTtlMsMax } from '../config/cluster.ts'
-import { idParameter, integer, listOf, optional, recent, wireObject } from './fields.ts'
+import { idParameter, integer, listOf, optional, wireObject } from './fields.ts'
 import { bytes, group, type Json, json, noBody } from './route.ts'
 
 const nodeSchema = () =>
@@ -20,7 +20,7 @@ const nodeSchema = () =>
       address: t.String({ description: 'The address of its peer port.' }),
       api_url: t.String({ description: 'The URL of its HTTP API.' }),
       version: t.String({ description: 'The version of fnd that it runs.' }),
-      commit: recent(t.Nullable(t.String({ description: 'The commit that it was built from.' }))),
+      commit: t.Nullable(t.String({ description: 'The commit that it was built from.' })),
       command_version: t.Number({ description: 'The newest command version that it supports.' }),
       lag: t.Nullable(
         t.Number({ description: 'Log entries behind the leader; null if no leader responded.' }),
@@ -31,8 +31,8 @@ const nodeSchema = () =>
       ),
       problem: t.Union([t.String(), t.Null()], { description: 'Why it is not connected.' }),
       skew_ms: t.Nullable(t.Number({ description: 'Its wall clock minus that of `seen_by`.' })),
-      files_missing: recent(
-        t.Nullable(t.Number({ description: 'Bundles and bodies that it lacks; null if unknown.' })),
+      files_missing: t.Nullable(
+        t.Number({ description: 'Bundles and bodies that it lacks; null if unknown.' }),
       ),
       lost: t.Optional(
         t.Array(t.String(), {
@@ -136,12 +136,10 @@ const tokenSchema = () =>
       }),
       expires_at: t.String({ description: 'RFC 3339, UTC.' }),
       address: t.String({ description: 'The address to pass to `--join`.' }),
-      id: recent(
-        t.Nullable(
-          t.String({
-            description: 'Null if the cluster could not store it, so that it is unlisted.',
-          }),
-        ),
+      id: t.Nullable(
+        t.String({
+          description: 'Null if the cluster could not store it, so that it is unlisted.',
+        }),
       ),
     },
     { title: 'JoinToken', description: 'A join token.' },

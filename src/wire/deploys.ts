@@ -1,6 +1,6 @@
 /** Deploys of a function or a project, with their trial starts and release commands. */
 import { t } from 'elysia'
-import { annotationsSchema, appParams, listOf, optional, recent, wireObject } from './fields.ts'
+import { annotationsSchema, appParams, listOf, optional, wireObject } from './fields.ts'
 import { tcpPortsSchema } from './functions.ts'
 import {
   appSchema,
@@ -186,7 +186,7 @@ const projectBody = wireObject(
     settings_version: t.Optional(
       t.Number({
         description:
-          'The command version up to which the client knows the settings, by default 10. `prune` keeps newer ones. A stated version below 12 is refused.',
+          "The command version up to which the client knows the settings, by default the server's. `prune` keeps newer ones. A stated version below 12 is refused.",
       }),
     ),
     prune: flag('Remove everything that the request does not mention.'),
@@ -240,11 +240,9 @@ const rollbackSchema = () =>
   t.Object(
     {
       deploy: deployRecordSchema(),
-      failed_tries: recent(
-        t.Array(deployRecordSchema(), {
-          description: 'The failed deploys right before it, which are undone too. Newest first.',
-        }),
-      ),
+      failed_tries: t.Array(deployRecordSchema(), {
+        description: 'The failed deploys right before it, which are undone too. Newest first.',
+      }),
       changes: t.Array(changeSchema(), { description: '`keep` marks what is not taken back.' }),
       warnings: t.Array(t.String()),
       next: t.Nullable(t.Number({ description: 'The deploy that another rollback would undo.' })),
@@ -257,11 +255,9 @@ const trialSchema = () =>
   t.Object(
     {
       took_ms: t.Number({ description: 'How long the start took.' }),
-      is_app: recent(
-        t.Boolean({
-          description: 'The code has its own routes, so its trigger should be a prefix: `/shop/*`.',
-        }),
-      ),
+      is_app: t.Boolean({
+        description: 'The code has its own routes, so its trigger should be a prefix: `/shop/*`.',
+      }),
       status: t.Optional(t.Number({ description: "The status of a web service's response." })),
       is_service: t.Optional(
         t.Boolean({ description: 'With `detect`: the image is a web service.' }),

@@ -1,6 +1,6 @@
 /** Finds functions, and reports how and where they run. */
 import { t } from 'elysia'
-import { fnParams, namePageQuery, oneOf, optional, recent } from './fields.ts'
+import { fnParams, namePageQuery, oneOf, optional } from './fields.ts'
 import { storedFnSchema } from './objects.ts'
 import { group, type Json, json } from './route.ts'
 
@@ -48,7 +48,7 @@ const instanceSchema = () =>
     id: t.String(),
     pid: t.Number(),
     memory_bytes: t.Nullable(t.Number()),
-    node: recent(t.Number()),
+    node: t.Number(),
   })
 
 const runtimeSchema = () =>
@@ -73,13 +73,13 @@ const runtimeSchema = () =>
     rollout: t.Optional(
       t.Object({ state: oneOf(['running', 'failed']), reason: t.Optional(t.String()) }),
     ),
-    is_service: recent(t.Boolean()),
-    is_static: recent(t.Boolean()),
+    is_service: t.Boolean(),
+    is_static: t.Boolean(),
     tcp: t.Optional(tcpPortsSchema()),
     published: t.Optional(
       t.Array(t.String(), { description: 'Its published ports, such as `2222/tcp -> 22`.' }),
     ),
-    holds_state: recent(t.Boolean({ description: 'It has a volume or a private port.' })),
+    holds_state: t.Boolean({ description: 'It has a volume or a private port.' }),
     serves_http: t.Optional(
       t.Boolean({ description: 'Set while an instance with private ports runs.' }),
     ),
@@ -123,12 +123,12 @@ const fnMatchesSchema = () =>
           function: t.String({ description: '`app/name`' }),
           image: t.String(),
           memory: t.Number(),
-          limits_memory: recent(t.Boolean({ description: 'False if it may exceed `memory`.' })),
+          limits_memory: t.Boolean({ description: 'False if it may exceed `memory`.' }),
           timeout: t.Number(),
           updated_at: t.String(),
-          version: recent(t.Number({ description: 'The current version.' })),
-          deployed_at: recent(t.String({ description: 'When that version was created.' })),
-          is_split: recent(t.Boolean({ description: 'Other versions get a share of the calls.' })),
+          version: t.Number({ description: 'The current version.' }),
+          deployed_at: t.String({ description: 'When that version was created.' }),
+          is_split: t.Boolean({ description: 'Other versions get a share of the calls.' }),
         }),
       ),
     },

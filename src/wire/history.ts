@@ -1,6 +1,6 @@
 /** The history of calls, and the ranking of functions. */
 import { t } from 'elysia'
-import { limitMax, optional, recent, timeForms } from './fields.ts'
+import { limitMax, optional, timeForms } from './fields.ts'
 import { group, type Json, json } from './route.ts'
 
 const latency = () => t.Nullable(t.Number({ description: 'Within 5%; null without calls.' }))
@@ -51,11 +51,9 @@ const historySchema = () =>
       step_seconds: t.Number(),
       total: figuresSchema(),
       items: t.Array(t.Object({ time: t.String(), ...figuresSchema().properties })),
-      deploys: recent(
-        t.Array(deploySchema(), {
-          description: `Up to ${deploysMax} kept versions from this time, newest first.`,
-        }),
-      ),
+      deploys: t.Array(deploySchema(), {
+        description: `Up to ${deploysMax} kept versions from this time, newest first.`,
+      }),
     },
     { title: 'History', description: 'A time series of a function, an app or all functions.' },
   )
@@ -70,9 +68,9 @@ const rankedSchema = () =>
     ...figuresSchema().properties,
     queue_oldest_ms: t.Number({ description: 'How long the first unfinished call has been due.' }),
     queue_failed: t.Number({ description: 'Failed calls that are stored, of any age.' }),
-    withdrawn_errors: recent(
-      t.Number({ description: 'The `errors` of versions that no longer get calls.' }),
-    ),
+    withdrawn_errors: t.Number({
+      description: 'The `errors` of versions that no longer get calls.',
+    }),
   })
 export type WireRankedFn = Json<typeof rankedSchema>
 

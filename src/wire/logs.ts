@@ -1,6 +1,6 @@
 /** The output of functions. */
 import { t } from 'elysia'
-import { optional, recent, timeForms } from './fields.ts'
+import { optional, timeForms } from './fields.ts'
 import { group, type Json, jsonLines } from './route.ts'
 
 export const linesMax = 100_000
@@ -39,14 +39,14 @@ export type LogParameters = {
 const logLineSchema = () =>
   t.Object(
     {
-      app: recent(t.String()),
-      app_id: recent(t.String()),
-      fn: recent(t.String()),
-      fn_id: recent(t.String()),
-      process: recent(t.Nullable(t.String({ description: 'Such as `web` or `worker.1`.' }))),
-      version: recent(t.Nullable(t.Number())),
+      app: t.String(),
+      app_id: t.String(),
+      fn: t.String(),
+      fn_id: t.String(),
+      process: t.Nullable(t.String({ description: 'Such as `web` or `worker.1`.' })),
+      version: t.Nullable(t.Number()),
       call_id: t.String(),
-      node: recent(t.Number()),
+      node: t.Number(),
       time: t.String(),
       stream: t.String(),
       text: t.String(),

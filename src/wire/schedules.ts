@@ -2,7 +2,7 @@
 import { t } from 'elysia'
 import type { Schedule } from '../model/schedules/schedule.ts'
 import { acceptedSchema, callSchema } from './calls.ts'
-import { namePageQuery, optional, recent } from './fields.ts'
+import { namePageQuery, optional } from './fields.ts'
 import { group, type Json, json } from './route.ts'
 
 const scheduleSchema = () =>
@@ -35,8 +35,7 @@ const scheduleSchema = () =>
   )
 export type WireSchedule = Json<typeof scheduleSchema>
 
-const pausedSchema = () =>
-  t.Object({ ...scheduleSchema().properties, unfinished: recent(t.Number()) })
+const pausedSchema = () => t.Object({ ...scheduleSchema().properties, unfinished: t.Number() })
 
 const scheduleParams = t.Object({ fn_id: t.String(), name: t.String() })
 export type ScheduleParams = typeof scheduleParams.static

@@ -2,7 +2,7 @@
 import { t } from 'elysia'
 import { serviceStates } from '../model/services/state.ts'
 import { startStages } from '../model/services/waiting-start.ts'
-import { fnParams, oneOf, optional, recent } from './fields.ts'
+import { fnParams, oneOf, optional } from './fields.ts'
 import { group, type Json, json, noBody } from './route.ts'
 
 export const serviceSchema = () =>
@@ -18,7 +18,7 @@ export const serviceSchema = () =>
       since: t.String({ description: 'When the state began.' }),
       wanted: t.Number({ description: 'How many should run without any request.' }),
       running: t.Number(),
-      is_service: recent(t.Boolean({ description: 'False for a function with a handler.' })),
+      is_service: t.Boolean({ description: 'False for a function with a handler.' }),
       is_settled: t.Boolean({ description: 'False while the result of a start or stop is open.' }),
       exits_at_once: t.Boolean({ description: 'The worker ends early without an error.' }),
       replica_group: optional('The group of which it is a member. Worker types have none.'),

@@ -1,6 +1,6 @@
 /** The health, status and load of a node and its cluster. */
 import { t } from 'elysia'
-import { listOf, namePageQuery, oneOf, optional, recent } from './fields.ts'
+import { listOf, namePageQuery, oneOf, optional } from './fields.ts'
 import { bytes, group, type Json, json } from './route.ts'
 import { serviceSchema } from './services.ts'
 
@@ -80,7 +80,7 @@ const statusSchema = () =>
       version: t.String(),
       commit: t.String(),
       data: t.String({ description: 'The data directory.' }),
-      bundle_bytes_max: recent(t.Number()),
+      bundle_bytes_max: t.Number(),
       role: t.String(),
       node_id: t.Number(),
       cluster_id: t.String(),
@@ -91,11 +91,11 @@ const statusSchema = () =>
       virtual_ip: t.Optional(virtualIpSchema()),
       redis: t.Optional(redisStatusSchema()),
       services: t.Optional(t.Array(serviceSchema())),
-      last_offsite_at: recent(
-        t.Nullable(t.String({ description: 'The time of the newest complete off-site backup.' })),
+      last_offsite_at: t.Nullable(
+        t.String({ description: 'The time of the newest complete off-site backup.' }),
       ),
-      last_backup_at: recent(
-        t.Nullable(t.String({ description: 'When the last complete backup was saved.' })),
+      last_backup_at: t.Nullable(
+        t.String({ description: 'When the last complete backup was saved.' }),
       ),
       isolation: t.String(),
       memory_mb_used: t.Number(),

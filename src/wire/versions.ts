@@ -1,14 +1,6 @@
 /** The versions of a function, and the rollouts that replace one with the next. */
 import { t } from 'elysia'
-import {
-  appParams,
-  configSchema,
-  fnParams,
-  listOf,
-  recent,
-  updatedAtSchema,
-  wireObject,
-} from './fields.ts'
+import { appParams, configSchema, fnParams, listOf, updatedAtSchema, wireObject } from './fields.ts'
 import { group, type Json, json, noBody } from './route.ts'
 
 export const versionSchema = () =>
@@ -23,11 +15,9 @@ export const versionSchema = () =>
       timeout: t.Number(),
       idle_timeout: t.Number(),
       config: configSchema,
-      settings: recent(
-        t.Record(t.String(), t.String(), {
-          description: 'Its own settings, such as `health-path`, as text.',
-        }),
-      ),
+      settings: t.Record(t.String(), t.String(), {
+        description: 'Its own settings, such as `health-path`, as text.',
+      }),
       differing_secrets: t.Optional(
         t.Array(t.String(), {
           description: 'The names of the secrets that a switch to it changes.',
@@ -37,10 +27,8 @@ export const versionSchema = () =>
       url: t.Nullable(t.String({ description: 'The URL of the first trigger, for this version.' })),
       invoke_url: t.String(),
       created_at: updatedAtSchema,
-      author: recent(t.Nullable(t.String({ description: 'The actor that deployed it.' }))),
-      commit: recent(
-        t.Nullable(t.String({ description: 'The `Fnd-Git-Commit` header of that request.' })),
-      ),
+      author: t.Nullable(t.String({ description: 'The actor that deployed it.' })),
+      commit: t.Nullable(t.String({ description: 'The `Fnd-Git-Commit` header of that request.' })),
     },
     { title: 'Version', description: 'The code, config and limits of one deploy.' },
   )

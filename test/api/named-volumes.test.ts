@@ -2,6 +2,7 @@
 
 import { expect, test } from 'bun:test'
 import { dirsByNameOf } from '../../src/model/named-volumes/layout.ts'
+import { openInvokeSince } from '../../src/model/routing/open-invoke.ts'
 import { isStopped } from '../../src/model/services/stopped.ts'
 import { volumeSettings } from '../../src/model/volumes/volume-settings.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
@@ -157,11 +158,11 @@ test('a free VOLUME is kept, also without the image, and a name takes it over', 
 
 test('only a client that knows a setting removes it by leaving it out', async () => {
   await using shop = await openShop()
-  const newer = { 'volume-options': { '/data': { subpath: 'db' } }, 'container-hostname': 'a' }
-  await shop.deploy([service('db', 'all:/data', { ...newer, init: false })])
-  const older = [service('db', 'folder.db:/data')]
-  expect(await shop.deploy(older, { prune: true })).toEqual([])
-  await shop.deploy(older, { prune: true, settings_version: commandVersion })
-  expect(shop.placeOf('db')).toBe('db :folder.db')
-  expect(shop.fnOf('db')?.annotations).not.toContainKey('fnd.io/container-hostname')
+  const deployPlain = (fields: object) =>
+    shop.deploy([service('db', 'all:/data')], { prune: true, ...fields })
+  await shop.deploy([service('db', 'all:/data', { 'open-invoke': true })])
+  await deployPlain({ settings_version: openInvokeSince - 1 })
+  expect(shop.fnOf('db')?.annotations).toContainKey('fnd.io/open-invoke')
+  await deployPlain({})
+  expect(shop.fnOf('db')?.annotations).not.toContainKey('fnd.io/open-invoke')
 })

@@ -26,14 +26,6 @@ test('they find an undeclared field in the item of a list', () => {
   ).toThrow('/items/0/value: Unexpected property')
 })
 
-test('only an older release may lack a recent field', () => {
-  const body = { token: '', expires_at: '', address: '' }
-  const check = (release: 'current' | 'any') =>
-    checkResponse('POST', '/fnd/v1/token', Response.json(body), JSON.stringify(body), release)
-  expect(() => check('current')).toThrow('/id: Expected required property')
-  expect(() => check('any')).not.toThrow()
-})
-
 test('a file fails if a plain fetch gets a response that breaks its definition', async () => {
   const child = Bun.spawn([process.execPath, 'test', './test/api/fixtures/wrong-response.js'], {
     cwd: join(import.meta.dir, '../..'),

@@ -8,7 +8,7 @@ import { errorSchema, oneOf, recentMark } from '../../src/wire/fields.ts'
 import { type RouteDefinition, statusesOf } from '../../src/wire/route.ts'
 import { adminRoutes } from '../../src/wire/routes.ts'
 
-/** An older release may lack the fields that are marked as recent, and no others. */
+/** The last release may lack the fields that are marked as recent, and no others. */
 export type Release = 'current' | 'any'
 
 /** As in the router, a fixed segment wins over a parameter. */

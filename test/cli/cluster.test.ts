@@ -12,6 +12,7 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { scaleApi } from '../../src/api/cluster/scale.ts'
+import { jsonResponse } from '../../src/api/objects/json.ts'
 import { FndError } from '../../src/base/errors.ts'
 import type { ScaleReport } from '../../src/status/scale.ts'
 import { ClusterFixture } from '../api/cluster-fixture.ts'
@@ -54,7 +55,10 @@ beforeAll(async () => {
     atLeast: async () => undefined,
     appliedIndex: 7,
   }
-  api = await openApi({ cluster, backups, readBarrier, features: [scaleApi(async () => scale)] })
+  const none = () => jsonResponse({ items: [] })
+  const nothingToMove = { 'GET /fnd/v1/volumes': none, 'GET /fnd/v1/services': none }
+  const features = [scaleApi(async () => scale), nothingToMove]
+  api = await openApi({ cluster, backups, readBarrier, features })
   await api.call('POST', '/v2/apps', { name: 'shop' })
   listener = serveApi(api)
 })
@@ -85,10 +89,10 @@ describe('nodes', () => {
     expect(exitCode).toBe(0)
     expect(stdout).toBe(
       [
-        'ID  NAME  ROLE     STATE   HEALTH  LAG    RTT     VERSION  COMMIT   ADDRESS        FILES',
-        '1   n1    leader   active  up      0      -       0.1.0    ae7da61  10.0.0.1:8081  -',
-        '2   n2    voter    active  down    -      1.3 ms  0.1.0    ae7da61  10.0.0.2:8081  -',
-        '3   n3    learner  active  slow    70000  1.3 ms  0.1.0    ae7da61  10.0.0.3:8081  -',
+        'ID  NAME  ROLE     STATE   HEALTH  LAG    RTT     VERSION  COMMIT  ADDRESS        FILES',
+        '1   n1    leader   active  up      0      -       0.1.0    -       10.0.0.1:8081  -',
+        '2   n2    voter    active  down    -      1.3 ms  0.1.0    -       10.0.0.2:8081  -',
+        '3   n3    learner  active  slow    70000  1.3 ms  0.1.0    -       10.0.0.3:8081  -',
         '',
       ].join('\n'),
     )

@@ -27,6 +27,7 @@ export interface FixtureServer extends Disposable {
 }
 
 const perPage = 3
+const emptyLists = /\/(?:services|queues|volumes|secrets|pending-secrets)$/
 const derived = {
   apps: (_row: Row, _server: FixtureServer) => ({}),
   fns: (row: Row, server: FixtureServer) => ({
@@ -96,6 +97,8 @@ async function respond(
   if (url.pathname === '/fnd/v1/status') return Response.json({ bundle_bytes_max: 256e6 })
   if (url.pathname === '/fnd/v1/doctor') return Response.json({ checks: doctorChecks })
   if (url.pathname.endsWith('/log') || url.pathname.endsWith('/logs')) return logs(url, ends)
+  if (emptyLists.test(url.pathname)) return Response.json({ items: [] })
+  if (url.pathname.endsWith('/redis')) return Response.json({ enabled: false })
   return errorResponse(404, `Path not found: ${request.method} ${url.pathname}`)
 }
 
@@ -186,7 +189,7 @@ async function invoke(request: Request): Promise<Response> {
 
 function logs(url: URL, ends: (() => void)[]): Response {
   const line = (text: string) => {
-    const call = { call_id: '01KAB3D5Y00000000000000012', fn_id: 'x', stream: 'stdout' }
+    const call = { call_id: '01KAB3D5Y00000000000000012', fn_id: 'x', node: 1, stream: 'stdout' }
     return `${JSON.stringify({ ...call, time: '2026-11-20T10:14:50.102Z', text })}\n`
   }
   const follow = url.searchParams.get('follow') === '1'
@@ -204,5 +207,6 @@ function logs(url: URL, ends: (() => void)[]): Response {
       // The client has disconnected, so there is no stream left to close.
       cancel: () => void ends.splice(0),
     }),
+    { headers: { 'fnd-nodes': '1' } },
   )
 }

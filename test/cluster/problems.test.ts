@@ -54,9 +54,9 @@ test('a problem of the whole cluster does not blame the node that reports it', a
   expect((await statusOf(nodeWith(), [leader])).warnings).toMatchObject([{ message: 'copies' }])
 })
 
-test('an unresponsive peer is reported, unless it is down or of an older release', async () => {
+test('an unresponsive peer is reported, unless it is down', async () => {
   const unresponsive = new FndError('peer-outcome-unknown')
-  const others = [unresponsive, unresponsive, new FndError('peer-method-unknown')]
+  const others = [unresponsive, unresponsive]
   const { warnings } = await statusOf(nodeWith(), others, [{ ...problem('node-down'), nodes: [2] }])
   expect(warnings.map(({ code, nodes }) => [code, nodes])).toEqual([
     ['node-down', [2]],

@@ -108,7 +108,7 @@ test('a client that asks for a trial start gets its failure from the deploy', as
   const response = await fetch(`${fnd.url}/fnd/v1/deploys`, {
     method: 'POST',
     headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/json' },
-    body: JSON.stringify({ ...body, app: 'client' }),
+    body: JSON.stringify({ ...body, app: 'client', check: true }),
   })
   expect(response.status).toBe(502)
   expect(await response.json()).toMatchObject({ failure: { cause: 'exit', exit_code: 3 } })

@@ -136,6 +136,8 @@ export class Fnd extends Launcher implements AsyncDisposable {
       headers: { authorization: `Bearer ${this.token}`, 'content-type': 'application/json' },
       ...(body === undefined ? {} : { body: JSON.stringify(body) }),
     }
+    // A release below the floor has other definitions of its routes.
+    if (this.client !== binary) return fetch(this.url + path, init)
     return checkedFetch(this.url + path, init, this.#release)
   }
 

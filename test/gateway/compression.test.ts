@@ -96,7 +96,7 @@ test.each([
   expect(fields).toEqual([name, seen])
 })
 
-test.each(['"a"', '"a-fnd-gzip"', 'W/"a"'])('a 304 repeats the tag %s', async tag => {
+test.each(['"a"', '"a-fnd-gzip"'])('a 304 repeats the tag %s', async tag => {
   const request = accepting('br, gzip')
   request.headers.set('if-none-match', `"old-fnd-br", ${tag}`)
   const { lines } = await new Compressor().compress('app', request, whole(0, 'ETag: "a"\r\n', 304))

@@ -93,7 +93,7 @@ test('the process of a lost node does not take the last room for calls', () => {
   expect(assignProcesses(wanted, hosts)).toEqual({ changes: [], unplaced })
 })
 
-test('a worker counts what its node has measured, and its limit on an older node', () => {
+test('a worker counts what its node has measured, and otherwise its limit', () => {
   const wanted = workers(5)
   const needsMb = { [`${wanted[0]?.fnId} worker`]: 30 }
   const { changes, unplaced } = assignProcesses(wanted, [

@@ -34,7 +34,7 @@ export function joinTokensApi(deps: JoinTokensDeps): RouteHandlers {
   }
 }
 
-/** Responds with a signed token where none can be stored: with older members, or without a log. */
+/** Responds with a signed token where none can be stored: below the floor, or without a log. */
 async function create(deps: JoinTokensDeps, request: Request, ttlMs: number) {
   const adminRequest = deps.guard.adminRequestOf(request)
   const { token: signed, expiresMs, address } = await deps.cluster.mintToken(ttlMs)

@@ -1,6 +1,6 @@
 /**
- * The routes that deploy one function in two requests, a trial start and a deploy. Released clients
- * and other programs use them. They translate their bodies into a project.
+ * The routes that deploy one function in two requests, a trial start and a deploy. Other programs
+ * use them, and the command line does not. They translate their bodies into a project.
  */
 
 import { assert } from '../../base/errors.ts'
@@ -71,8 +71,7 @@ export function singleDeploysApi(shared: Deps): RouteHandlers {
       // The plan depends on the triggers that exist, and applying it does not check them.
       if (body.has_trigger === true) await deps.readBarrier.linearize()
       const { trial, ids } = deps.recentTrials.take(body) ?? {}
-      // Clients of earlier releases do not ask for a check, but rely on one.
-      const check = body.check ?? trial?.isPostponed === true
+      const { check = false } = body
       if (check) holdConnection(request)
       // The body says what the trial start has found, which may have run on another node.
       const found = {

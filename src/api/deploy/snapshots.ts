@@ -43,7 +43,6 @@ export function makeSnapshotBeforeJobs(volumes: Volumes): SnapshotBeforeJobs {
  * job or a release command may follow this step, the deploy's snapshots must therefore precede it.
  */
 export function needsEarlySnapshots({ state }: Pick<Deps, 'state'>, { input, fns }: Plan): boolean {
-  // The client of 0.7.0 marks an early step only by `is_whole`.
   const mayRunJobs = input.is_whole === false || fns.some(runsOnce)
   if (!mayRunJobs) return false
   return fns.some(fn => {

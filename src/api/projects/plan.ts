@@ -468,7 +468,7 @@ export function blameFn({ is_single }: ProjectInput, name: string, error: unknow
   if (!(error instanceof FndError)) return error
   const { code, field = is_single ? undefined : 'functions', failure, retryAfterS } = error
   const fn = name.slice(0, 255)
-  const message = is_single ? error.message : `function ${fn}: ${error.message}`
+  const message = is_single ? error.message : `${fn}: ${error.message}`
   return new FndError(code, { field, fn, message, failure, ...(retryAfterS && { retryAfterS }) })
 }
 

@@ -35,7 +35,7 @@ export function openSavedKeys(stored: StoredRows, { appId, generation }: RedisAp
 
   const engines = new ScriptEngines()
   return command => {
-    const request = { appId, rows, nowMs: Date.now(), limits, mayPageStrings: true, work: longWork }
+    const request = { appId, rows, nowMs: Date.now(), limits, work: longWork }
     const outcome = execute(new RequestContext(request, overlay, ports), { command }, 2, engines)
     assert('reply' in outcome, 'a copy uses no blocking command')
     return outcome.reply

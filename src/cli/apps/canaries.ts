@@ -16,7 +16,7 @@ export async function noteCanaries(
   for (const note of canaryNotes(versions, update)) session.terminal.note(note)
 }
 
-/** Empty if the request fails: an older server has no versions. */
+/** Empty if the request fails, because the versions only serve a note. */
 export async function versionsOf(
   { client }: Session,
   fnId: string,

@@ -165,7 +165,7 @@ async function secretWarnings(
     if (id === undefined) continue
     const found = await listSecrets(client, owner === 'app' ? { app_id: id } : { fn_id: id }).catch(
       error => {
-        // The update has succeeded, and an older server has no secrets.
+        // The update itself has succeeded.
         if (!(error instanceof CliError)) throw error
       },
     )

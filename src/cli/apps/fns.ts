@@ -218,7 +218,6 @@ function imageFields(status: RunningFn['image_status']): [string, string][] {
 /** Counts the function's instances per node. */
 function nodesOf({ instances }: RunningFn): [string, string][] {
   const byNode = Map.groupBy(instances, one => one.node)
-  byNode.delete(undefined)
   const texts = [...byNode].map(([node, { length }]) => `${length} on node ${node}`)
   return texts.length === 0 ? [] : [['where', texts.join(', ')]]
 }

@@ -7,8 +7,6 @@ import { listPendingSecrets } from './secret-owners.ts'
 /** Undefined if the app has no keys. */
 export async function describeKeys(client: FndClient, appId: string): Promise<string | undefined> {
   const response = await client.open('GET /fnd/v1/apps/:app_id/redis', { app_id: appId })
-  // A server of an older release has no such route.
-  if (response.status === 404) return undefined
   // A deletion may be the cure for damaged data, so it must not depend on the count.
   if (!response.ok) return 'any Redis keys'
   const redis = await response.json()
@@ -22,7 +20,6 @@ export async function describeSecrets(
   appId: string,
 ): Promise<string | undefined> {
   const response = await client.open('GET /fnd/v1/apps/:app_id/secrets', { app_id: appId })
-  if (response.status === 404) return undefined
   if (!response.ok) return 'any secrets'
   const pending = await listPendingSecrets(client, appId).catch(error => {
     if (error instanceof CliError) return []

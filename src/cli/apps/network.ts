@@ -41,7 +41,6 @@ export function networkOf({ annotations }: WireApp): ShownNetwork {
   }
 }
 
-/** Empty on a server of an older release. */
 export async function readNetworkGaps(
   client: FndClient,
   app: WireApp,

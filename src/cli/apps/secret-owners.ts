@@ -55,7 +55,6 @@ function updateSecrets(session: Session, owner: Owner, body: SecretsInput) {
     : changeAndWait(session, 'PUT /fnd/v1/apps/:app_id/secrets', { ...owner, body })
 }
 
-/** Empty on a server of an older release. */
 export async function listPendingSecrets(
   client: FndClient,
   appId: string,

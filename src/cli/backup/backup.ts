@@ -46,7 +46,7 @@ export function addBackup(program: CliCommand): void {
       if (path === '-') {
         for await (const chunk of chunksOf(response)) await session.terminal.write(chunk)
         if (!complete) throw incompleteError('the backup is incomplete')
-        return reportSaved(session, response)
+        return reportSaved(session)
       }
       if (existsSync(path) && options.force !== true) {
         await response.body.cancel()
@@ -61,14 +61,12 @@ export function addBackup(program: CliCommand): void {
         () => `saved entry ${index} to ${target}: ${bytes} bytes`,
       )
       if (!complete) throw incompleteError(`the backup is incomplete, and was saved as ${target}`)
-      await reportSaved(session, response)
+      await reportSaved(session)
     })
 }
 
 /** The backup is good even if the cluster cannot record it, as during an upgrade. */
-async function reportSaved({ client, terminal }: Session, { headers }: Response): Promise<void> {
-  const isOlderServer = !headers.has('fnd-backup-complete')
-  if (isOlderServer) return
+async function reportSaved({ client, terminal }: Session): Promise<void> {
   try {
     await client.request('POST /fnd/v1/backup/saved')
   } catch (cause) {
@@ -78,10 +76,7 @@ async function reportSaved({ client, terminal }: Session, { headers }: Response)
 }
 
 function isComplete({ headers }: Response): boolean {
-  const stated = headers.get('fnd-backup-complete')
-  if (stated !== null) return stated === 'true'
-  // Older servers send only their warnings.
-  return !['fnd-damaged-files', 'fnd-missing-bundles', 'fnd-notices'].some(one => headers.has(one))
+  return headers.get('fnd-backup-complete') === 'true'
 }
 
 function incompleteError(message: string): CliError {

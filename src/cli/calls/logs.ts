@@ -94,11 +94,6 @@ async function showLogs(session: Session, target: string | undefined, options: L
       : error
   })
   const { response, isSearch } = await openLogs(session, selection, options)
-  if (response.status === 404 && isSearch) {
-    throw new CliError('failed', `${session.client.url} is too old to search logs`, {
-      hint: 'upgrade it, or name one function or call, without filters',
-    })
-  }
   if (!response.ok) throw await session.client.failure(response)
   const namesFns = (selection.fn_id ?? selection.call_id) === undefined
   const shown = await showAll(session, response, namesFns, options).catch(async error => {
@@ -158,7 +153,7 @@ async function select({ client, terminal }: Session, target?: string): Promise<S
   return { fn_id: found.fn.id }
 }
 
-/** Servers before 0.3.0 have only the routes of a function and of a call, which take no filters. */
+/** The routes of a function and of a call take no filters, and report an unknown id. */
 async function openLogs({ client }: Session, selection: Selection, options: LogsOptions) {
   const { lines, since, until, grep } = options
   const newest = { lines, follow: options.follow && '1' }
@@ -199,7 +194,7 @@ async function showAll(
   const origins = new Set<string>()
   for await (const line of response.lines()) {
     // A node may join the cluster while the log is being followed.
-    isAlone &&= line.node === undefined || nodes.includes(String(line.node))
+    isAlone &&= nodes.includes(String(line.node))
     const fn = namesFns && line.fn ? plainText(` ${line.app}/${line.fn}`) : ''
     await show(session, line, (isAlone ? '' : ` node ${line.node}`) + fn, namesProcess)
     if (line.process) origins.add(originText(line))

@@ -159,7 +159,6 @@ async function changeMatching(
       hint: `as in: fnd calls redrive --failed shop/old --to ${to}`,
     })
   }
-  // Servers of older releases have only the first of these routes.
   const isAllFailed = verb !== 'cancel' && (state ?? key ?? to) === undefined
   const route = isAllFailed
     ? (`failed-calls/${verb}` as const)

@@ -280,7 +280,7 @@ function pauseOrResume(verb: 'pause' | 'resume') {
       fn_id,
       name,
     })
-    const { unfinished = 0 } = schedule
+    const { unfinished } = schedule
     const note = `${countOf(unfinished, 'queued call')} will still run; see: fnd calls ${shellWord(path)}`
     await printSchedule(session, schedule, unfinished > 0 ? [note] : [])
   }

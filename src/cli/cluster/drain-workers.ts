@@ -28,8 +28,6 @@ export async function waitForWorkersToStop(
 /** Undefined if the server cannot tell now, as during the election that a drain may cause. */
 async function findWorkers(client: FndClient, node: number): Promise<string[] | undefined> {
   const services = await client.open('GET /fnd/v1/services')
-  // An older server does not list them.
-  if (services.status === 404) return []
   if (!services.ok) return undefined
   const workers = (await services.json()).items.filter(({ type }) => type !== 'web')
   const found: string[] = []

@@ -87,7 +87,7 @@ function nodesText({ items, seen_by: seenBy, leader_id: leaderId }: WireNodes): 
 }
 
 function filesText({ files_missing: missing }: WireNode): string {
-  if (missing === undefined || missing === null) return '-'
+  if (missing === null) return '-'
   return missing === 0 ? 'all' : `${missing} missing`
 }
 

@@ -78,7 +78,6 @@ function virtualIpText({ addresses, holder_id: id, holder_name: name }: WireVirt
 }
 
 function backupLines({ last_backup_at: at }: WireStatus): [string, string][] {
-  if (at === undefined) return []
   if (at === null) return [['backup', 'none is recorded; make one with: fnd backup']]
   return [['backup', `the last complete one is ${ageText(Date.now() - Date.parse(at))} old`]]
 }

@@ -28,8 +28,7 @@ export async function rollBackOwnDeploy(given: Session, name: string): Promise<b
   client.commit = given.client.commit
   if (client.deployId === undefined) {
     terminal.note(
-      `warning: nothing is rolled back, because the deploy of ${name} ran without a lock; ` +
-        'the server may be older than 0.8.0',
+      `warning: nothing is rolled back, because the deploy of ${name} ran without a lock`,
     )
     return false
   }

@@ -177,7 +177,7 @@ export interface UploadedFn extends Pick<FnSource, 'name' | 'fields'> {
   /** The files of a bundle. */
   readonly content?: BundleContent
   readonly imageMode?: ImagePlan['mode'] | undefined
-  /** The annotations to send. For an old server, the client adds what a trial start finds. */
+  /** The annotations to send. */
   readonly annotations: Record<string, unknown>
 }
 

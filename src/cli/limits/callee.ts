@@ -1,6 +1,5 @@
 /** Finds where `fnd call` sends a call, and with which token. */
 
-import { clusterVersionHeader } from '../../model/access.ts'
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { invokeKeySetting, privateSetting } from '../../model/settings/settings.ts'
@@ -40,7 +39,7 @@ export async function findCallee(
   const { app, fn } = await requireFn(client, path)
   const isPrivate = fn.annotations?.[privateSetting] === true
   const lacksKey = app.annotations?.[invokeKeySetting] && !given?.has('authorization')
-  const needsToken = isPrivate || (lacksKey && (await hidesTokens(client)))
+  const needsToken = isPrivate || lacksKey
   return {
     path: `${app.name}/${fn.name}`,
     url: safeUrlOf(
@@ -60,11 +59,6 @@ export async function findCallee(
 function safeUrlOf(client: FndClient, url: string, hasToken: boolean): string {
   if (!hasToken || client.maySendTokenTo(url) || !client.maySendTokenTo(client.callsUrl)) return url
   return `${client.callsUrl}${url.slice(url.lastIndexOf('/invoke/'))}`
-}
-
-/** An older server would pass the admin token on to the function. */
-async function hidesTokens(client: FndClient): Promise<boolean> {
-  return client.accessToken !== undefined || (await client.open('GET /fnd/v1/whoami')).ok
 }
 
 async function findByEndpoint(client: FndClient, path: string): Promise<Callee> {
@@ -88,9 +82,6 @@ export function withCallToken(given: Headers | undefined, token: string | undefi
   return headers
 }
 
-/** Every node of a cluster at this command version keeps tokens from its functions. */
-const tokenHidingVersion = 7
-
 /**
  * Adds the token for which the caller is no visitor, and the error of a failed start includes the
  * function's output. It leaves the user's own headers as they are.
@@ -105,13 +96,12 @@ export async function addOwnToken(
   if (token === undefined || key === token || !callee.mayReadLogs) return
   if (!client.maySendTokenTo(new URL(callee.url, client.url).href)) return
   const response = await client.open('GET /fnd/v1/whoami')
-  const version = Number(response.headers.get(clusterVersionHeader))
   // A server without authentication does not recognize the token, and would pass it on. One without
   // a leader cannot answer, but still accepts the admin token.
   const isRecognized = response.ok
     ? (await response.json()).name !== 'fnd:local'
     : response.status === 503 && client.accessToken === undefined
-  if (!isRecognized || version < tokenHidingVersion) return
+  if (!isRecognized) return
   if (key === null && !callee.needsCredential) headers.set('fnd-invoke-key', token)
   else if (!headers.has('authorization')) headers.set('authorization', `Bearer ${token}`)
 }

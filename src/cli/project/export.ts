@@ -126,10 +126,9 @@ async function exportApp(session: Session, app: WireApp, dir: string): Promise<W
     config: escapeTexts(app.config),
     annotations: escapeTexts(annotations),
   }
-  const redis = await client.open('GET /fnd/v1/apps/:app_id/redis', { app_id: app.id })
-  // A server of an older release has no such route.
-  if (!redis.ok && redis.status !== 404) throw await client.failure(redis)
-  const hasRedis = redis.ok && (await redis.json()).enabled
+  const { enabled: hasRedis } = await client.request('GET /fnd/v1/apps/:app_id/redis', {
+    app_id: app.id,
+  })
   writeYaml(dir, 'app.yaml', {
     name,
     syslog_url,
@@ -157,11 +156,8 @@ async function warnOfVolumes(
   { client, terminal }: Session,
   app: string | undefined,
 ): Promise<void> {
-  const response = await client.open('GET /fnd/v1/volumes')
-  // A server of an older release has no such route.
-  if (response.status === 404) return
-  if (!response.ok) throw await client.failure(response)
-  for (const { function: name, paths } of (await response.json()).items) {
+  const { items } = await client.request('GET /fnd/v1/volumes')
+  for (const { function: name, paths } of items) {
     if (app !== undefined && !name.startsWith(`${app}/`)) continue
     for (const { path } of paths) {
       terminal.note(

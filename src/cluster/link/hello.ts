@@ -31,7 +31,7 @@ const isHello = is.object({
   groupId: is.count,
   /** Random for each start of the process. */
   incarnation: isShortText,
-  /** Grows with each start on its data directory. Earlier releases send none. */
+  /** Grows with each start on its data directory. A peer below the floor may send none. */
   starts: is.optional(is.count),
   /** The newest version of commands that it understands. */
   commandVersion: is.count,

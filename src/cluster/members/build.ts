@@ -9,22 +9,15 @@ export interface Build {
   readonly commit: string | undefined
 }
 
-type Versions = Pick<Node, 'version' | 'commandVersion'>
-
-/** The first two releases both report 0.1.0 and no commit, but differ in their command version. */
-const commitsOfFirstReleases: Readonly<Record<number, string>> = { 3: 'ae7da61', 5: 'f532011' }
+type Versions = Pick<Node, 'version'>
 
 export function rowVersion(version: string, commit: string): string {
   return `${version}${version.includes('+') ? '.' : '+'}commit.${commit}`
 }
 
-export function buildOf({ version, commandVersion }: Versions): Build {
-  const [, number, commit] = /^(.+?)[+.]commit\.(.+)$/.exec(version) ?? []
-  if (number !== undefined) return { version: number, commit }
-  return {
-    version,
-    commit: version === '0.1.0' ? commitsOfFirstReleases[commandVersion] : undefined,
-  }
+export function buildOf({ version }: Versions): Build {
+  const [, number = version, commit] = /^(.+?)[+.]commit\.(.+)$/.exec(version) ?? []
+  return { version: number, commit }
 }
 
 /** `0.3.0 1a2b3c4`, for messages. */

@@ -138,7 +138,7 @@ export class Members implements ClusterControl, AsyncDisposable {
     try {
       await this.#rpc.sendToLeader({ op: 'abandon', id })
     } catch (error) {
-      // An older leader does not wait for files. If a new one does, `fnd status` says what to do.
+      // If the leader waits for files, `fnd status` says what to do.
       if (!(error instanceof FndError)) throw error
     }
   }

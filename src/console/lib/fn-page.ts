@@ -7,7 +7,7 @@ export function hasVolume({ annotations }: Pick<RunningFn, 'annotations'>): bool
 
 /**
  * Only a running instance shows whether a service with private ports also serves HTTP. Without one,
- * or on an older node, a trigger stands for that.
+ * a trigger stands for that.
  */
 export function takesCalls(
   fn: Pick<RunningFn, 'tcp' | 'serves_http' | 'annotations'>,

@@ -75,7 +75,7 @@ export function changeOf(fn: Stored, texts: Readonly<Record<string, string>>): L
 
 /** In MiB. Infinity if there is none. */
 export function memoryLimitOf(fn: Pick<WireFnMatch, 'memory' | 'limits_memory'>): number {
-  return fn.limits_memory === false ? Infinity : fn.memory
+  return fn.limits_memory ? fn.memory : Infinity
 }
 
 export const quotaAnnotation = 'fnd.io/memory-quota'

@@ -12,7 +12,7 @@ const behindMsMin = 10_000
 /** The server calls a function failing for any error. One in a thousand calls is no alarm. */
 export function problemOf(fn: WireRankedFn): string | undefined {
   if (fn.problem !== 'failing') return fn.problem ?? undefined
-  const withdrawn = fn.withdrawn_errors ?? 0
+  const withdrawn = fn.withdrawn_errors
   const errors = fn.errors - withdrawn
   if (fn.queue_failures > withdrawn || errors >= (fn.calls - withdrawn) * errorShareMin)
     return 'failing'

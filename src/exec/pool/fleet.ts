@@ -79,7 +79,7 @@ export interface FnLoad {
   readonly waitMs: number
   /** Recent run time of calls; 0 until a few have finished. */
   readonly runMs: number
-  /** The function has `instancesMax` instances. Nodes up to 0.5.0 leave this field out. */
+  /** The function has `instancesMax` instances. */
   readonly isAtLimit?: true
 }
 

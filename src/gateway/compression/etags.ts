@@ -38,9 +38,7 @@ export function withKnownTag(lines: string, request: Asked): string {
   if (start === undefined) return lines
   const known = request.headers.get('if-none-match') ?? ''
   const coding = usableCodings(request).find(one => known.includes(start + endingOf(one)))
-  if (coding !== undefined) return withCodedTag(lines, coding)
-  // Earlier releases made the tag weak, and caches still have those copies.
-  return known.includes(`W/${start}"`) ? lines.replace(strongTag, '$1W/$2"') : lines
+  return coding === undefined ? lines : withCodedTag(lines, coding)
 }
 
 /** A shared cache lists all its copies, including those that this client cannot decode. */

@@ -11,7 +11,7 @@ export interface Usage {
   readonly calls: number
   /** Peak memory of instances, including idle ones. */
   readonly memoryMb: number
-  /** Peak of `QueueStrain.neededMb`. Nodes up to 0.5.0 leave it out. */
+  /** Peak of `QueueStrain.neededMb`. */
   readonly queueMb?: number | undefined
   /** The share of the time in which the node could have taken no further call of a function. */
   readonly full?: number | undefined

@@ -18,7 +18,7 @@ const isDeploySnapshot = is.object({
 export type DeployMark = is.Infer<typeof isDeployMark>
 export const isDeployMark = is.object({
   appName: is.text,
-  /** The ID is `''` for an older client, whose requests are grouped by `ageMs`. */
+  /** The ID is `''` for a program without a deploy lock, whose requests are grouped by `ageMs`. */
   id: is.text,
   atMs: is.count,
   /** How long ago the client began the deploy. */

@@ -52,7 +52,7 @@ export function architectureOf(cpu: string): string {
 export const noDaemon = 'none'
 export const anyArchitecture = '*'
 
-/** An older node does not report its daemon, and is assumed to fit. */
+/** A node that has not reported its daemon is assumed to fit. */
 export function fitsImage(daemon: string | undefined, image: string | undefined): boolean {
   if (daemon === undefined || image === undefined) return true
   return image === anyArchitecture ? daemon !== noDaemon : daemon === image

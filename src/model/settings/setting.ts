@@ -8,9 +8,9 @@ export interface Setting {
   readonly name: string
   /** The flag's name, where it differs from `name`. */
   readonly flag?: string
-  /** The command version that introduced the setting. A cluster with an older node refuses it. */
-  readonly since: number
-  /** The command version of each value that was added after the setting. */
+  /** The command version of a setting that the last release lacks. Its nodes would misread it. */
+  readonly since?: number
+  /** The same for each value that was added to an older setting. */
   readonly valuesSince?: Readonly<Record<string, number>>
   readonly type: SettingType<unknown>
   /** The default, in its stored form. */

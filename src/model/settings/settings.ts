@@ -5,11 +5,11 @@
  */
 
 import { createHash, timingSafeEqual } from 'node:crypto'
+import { floor } from '../floor.ts'
 import { memoryQuotaSetting, memoryQuotaType } from '../memory-quota.ts'
 import {
   allowFromSetting,
   appNames,
-  appNetworkSince,
   isolatedSetting,
   serviceNamesMarker,
 } from '../network/app-network.ts'
@@ -129,43 +129,36 @@ type DescribedRules = Readonly<Record<string, Rule & Record<'values' | 'help', s
 
 export const appRules: DescribedRules = {
   [invokeKeySetting]: {
-    since: 3,
     check: invokeKey,
     values: 'a string of at least 16 characters, or its hash as `{"sha256": "<hex>"}`',
     help: "Every call to the app's functions needs this key.",
   },
   [restoringSetting]: {
-    since: 8,
     check: boolean.check,
     values: '`true`',
     help: 'Set while [`fnd restore --app`](../topics/backups.md#restoring-one-app) is unfinished. `fnd start` refuses such an app.',
   },
   [dialectSetting]: {
-    since: 5,
     check: instance.dialect.type.check,
     values: instance.dialect.type.range,
     help: 'Follow Fn or IronFunctions where they differ.',
   },
   [memoryQuotaSetting]: {
-    since: 6,
     check: memoryQuotaType.check,
     values: memoryQuotaType.range,
     help: 'Its [memory quota](../topics/resources.md#memory-quotas) on each node.',
   },
   [isolatedSetting]: {
-    since: appNetworkSince,
     check: boolean.check,
     values: boolean.range,
     help: 'Its private ports are [closed to other apps](../topics/databases.md#who-can-connect). A new app has it, unless its request says `false`.',
   },
   [allowFromSetting]: {
-    since: appNetworkSince,
     check: appNames,
     values: 'a list of up to 100 app names',
     help: 'The processes and containers of these apps can connect to its private ports.',
   },
   [allowedPortsSetting]: {
-    since: 11,
     check: portRanges.check,
     values: portRanges.range,
     help: 'The ports that a token without the role admin may [publish](../topics/published-ports.md#who-may-publish).',
@@ -178,7 +171,6 @@ export const appRules: DescribedRules = {
   },
   // The marker needs a rule, because a client of 0.9.0 writes it when it restores an app.
   [serviceNamesMarker]: {
-    since: appNetworkSince,
     check: boolean.check,
     values: 'set by fnd during an upgrade, and never shown',
     help: 'Only nodes of the previous release read it.',
@@ -187,31 +179,26 @@ export const appRules: DescribedRules = {
 
 export const triggerRules: DescribedRules = {
   [methodsSetting]: {
-    since: 5,
     check: methodList,
     values: 'a list such as `["GET", "POST"]`',
     help: 'The methods that it accepts; all by default. Triggers with no method in common may have the same source.',
   },
   [hostSetting]: {
-    since: 5,
     check: hostAddresses,
     values: '`shop.example`, `*.shop.example`, `shop.example/api/*`, or a list of these',
     help: "Additional [host names](../topics/routing.md#host-names). One of fnd's own names gives 409 `trigger-host-reserved`.",
   },
   [defaultHostSetting]: {
-    since: 6,
     check: hostAddress,
     values: 'set by a deploy',
     help: 'The default host name of a web service. `fnd.io/host` overrides it.',
   },
   [redirectWwwSetting]: {
-    since: 6,
     check: boolean.check,
     values: boolean.range,
     help: "Redirect each host's counterpart with or without `www.` to it.",
   },
   [shareHostSetting]: {
-    since: 6,
     check: boolean.check,
     values: boolean.range,
     help: 'The host may belong to another app. Without it, that gives 409 `trigger-host-exists`.',
@@ -231,13 +218,13 @@ const rules: Readonly<Record<ObjectKind, ReadonlyMap<string, Rule>>> = {
 /** Keys omit `fnd.io/`. `name=value` stands for a value that was added after its setting. */
 export const settingVersions: Readonly<Record<ObjectKind, Readonly<Record<string, number>>>> = {
   app: versionsOf('app'),
-  fn: { ...versionsOf('fn'), 'schedule.': 5 },
+  fn: { ...versionsOf('fn'), 'schedule.': floor.commandVersion },
   trigger: versionsOf('trigger'),
 }
 
 function versionsOf(kind: ObjectKind): Record<string, number> {
   const versions: Record<string, number> = {}
-  for (const [key, { since, valuesSince = {} }] of rules[kind]) {
+  for (const [key, { since = floor.commandVersion, valuesSince = {} }] of rules[kind]) {
     const name = key.slice(settingPrefix.length)
     versions[name] = since
     for (const [value, later] of Object.entries(valuesSince)) versions[`${name}="${value}"`] = later

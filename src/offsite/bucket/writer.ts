@@ -182,8 +182,7 @@ export class PointWriter {
     const { head } = described
     const { name } = namePoint(this.#number, head.createdMs, gapsOf(head).length === 0)
     const objects = Object.fromEntries(head.files.map(file => [file.sha256, this.#objectsOf(file)]))
-    const packed = this.#packed
-    const point: Point = { ...described, format: packed.length > 0 ? 2 : 1, objects, packed }
+    const point: Point = { ...described, format: 2, objects, packed: this.#packed }
     await requireOwner(this.#repository, head.clusterId)
     await this.#repository.writeJson(name, point)
     return name

@@ -42,7 +42,7 @@ export function notRunningError({ app, fn }: FnRoute, missing: readonly number[]
   const name = `${app.name}/${fn.name}`
   const detail =
     missing.length > 0
-      ? `${name} may run on node ${missing.join(' or ')}, which does not respond or runs an older fnd; see: fnd nodes`
+      ? `${name} may run on node ${missing.join(' or ')}, which does not respond; see: fnd nodes`
       : `${name} is not up. See why with: fnd fns show ${name}, or start a new container with: fnd exec ${name} -- <command>`
   return new FndError('enter-not-running', { detail })
 }

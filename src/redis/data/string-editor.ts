@@ -79,9 +79,7 @@ export class StringEditor {
   save(): void {
     const { db, head, size } = this
     if (this.whole !== undefined) {
-      if (size <= longestInlineString || !db.context.mayPageStrings) {
-        return db.writeString(head.key, this.read(0, size))
-      }
+      if (size <= longestInlineString) return db.writeString(head.key, this.read(0, size))
       this.moveToPages()
     }
     for (const [number, page] of this.changedPages) {

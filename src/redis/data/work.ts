@@ -29,7 +29,7 @@ export function leaveToExecutor(): never {
 
 const mib = 2 ** 20
 
-/** For changes that must fit one log entry: those of the sweep, and all beside older nodes. */
+/** For changes that must fit one log entry, such as those of the sweep. */
 export const entryWork: WorkLimits = {
   steps: 1_000_000,
   readBytes: 64 * mib,

@@ -19,7 +19,6 @@ export class RequestContext implements ExecutionContext {
   readonly rows: Space
   readonly nowMs: number
   readonly limits: ExecutionLimits
-  readonly mayPageStrings: boolean
   work: WorkLimits
   /** Undefined stands for all keys. */
   readonly changedKeys: (Bytes | undefined)[] = []
@@ -29,10 +28,7 @@ export class RequestContext implements ExecutionContext {
   readonly #ports: ContextPorts
 
   constructor(
-    request: Pick<
-      RequestContext,
-      'appId' | 'rows' | 'nowMs' | 'limits' | 'mayPageStrings' | 'work'
-    >,
+    request: Pick<RequestContext, 'appId' | 'rows' | 'nowMs' | 'limits' | 'work'>,
     overlay: Undoable,
     ports: ContextPorts,
   ) {
@@ -40,7 +36,6 @@ export class RequestContext implements ExecutionContext {
     this.rows = request.rows
     this.nowMs = request.nowMs
     this.limits = request.limits
-    this.mayPageStrings = request.mayPageStrings
     this.work = request.work
     this.#overlay = overlay
     this.#ports = ports

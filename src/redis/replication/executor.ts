@@ -386,7 +386,6 @@ export class Executor {
       rows,
       nowMs: this.#clock.advance(this.#ports.wallMs(), this.#ports.monotonicMs()),
       limits: this.#limits,
-      mayPageStrings: true,
       work: entryWork,
     }
     const context = new RequestContext(request, overlay, this.#ports)

@@ -122,7 +122,7 @@ class Pass {
     const app = this.#appOf(appId)
     const { limits } = this.#deps
     const context = new RequestContext(
-      { appId, rows: app.space, nowMs: this.#nowMs, limits, mayPageStrings: true, work },
+      { appId, rows: app.space, nowMs: this.#nowMs, limits, work },
       this.#rows,
       ports,
     )

@@ -195,7 +195,6 @@ function readField(reader: Reader): Bytes {
 
 export function encodeAnswer(answer: Answer): Bytes {
   const { id, isWatching, isContinued, offset = 0, replies, publications, retry } = answer
-  // Older nodes know only the lowest bit.
   const head = uint(id) + uint((isWatching ? 1 : 0) + (isContinued ? 2 : 0) + 4 * offset)
   return head + encodeArgs(replies) + list(publications, encodePublication) + encodeArgs(retry)
 }

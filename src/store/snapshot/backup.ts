@@ -14,10 +14,7 @@ import { describeSnapshot } from './file.ts'
 import { pathOfSection, sections, statePath } from './sections.ts'
 import type { TakenSnapshot } from './snapshots.ts'
 
-/**
- * Format 2 has trees, and format 3 has `volumes`. A backup gets the lowest format that fits, so
- * that older releases read it if they can.
- */
+/** Format 2 added trees, and format 3 `volumes`. All three are read. */
 const formatVersion = 3
 const headName = 'backup.json'
 const checksumName = 'backup.json.sha256'
@@ -158,8 +155,7 @@ export function describeBackup(
   const chunks = () => createReadStream(localPath)
   const all: BackupPart[] = [{ path: statePath, bytes, sha256, chunks, localPath }, ...parts]
   const files = all.map(part => ({ path: part.path, bytes: part.bytes, sha256: part.sha256 }))
-  const format = formatOf(files, notes)
-  return { head: { ...origin, format, index, term, ...notes, files }, parts: all }
+  return { head: { ...origin, format: formatVersion, index, term, ...notes, files }, parts: all }
 }
 
 /**
@@ -181,11 +177,6 @@ export async function* exportBackup({
       content: () => verifyChunks(part),
     })),
   )
-}
-
-function formatOf(files: readonly BackupFile[], { volumes = {} }: BackupNotes): number {
-  if (Object.keys(volumes).length > 0) return 3
-  return files.some(isTreePart) ? 2 : 1
 }
 
 async function* verifyChunks({

@@ -1,10 +1,7 @@
 import { FndError, StartError } from '../../base/errors.ts'
 import { commandVersionGiven } from '../../base/version.ts'
-import { deployRecordsSince } from '../../model/deploys/record.ts'
 import type { Command } from './commands.ts'
 import { auditVersion } from './kinds/audit.ts'
-import { deployLocksSince } from './kinds/deploy-locks.ts'
-import { tokenHostsSince } from './kinds/tokens.ts'
 import { ruleOf } from './kinds.ts'
 
 /**
@@ -28,11 +25,7 @@ const decoder = new TextDecoder('utf-8', { fatal: true })
  * Infinite for an unknown kind, which a node of a later version may have forwarded.
  */
 export function versionNeeded(command: Command): number {
-  if (command.lockId !== undefined) return Math.max(deployLocksSince, versionOfKind(command.type))
-  if (command.deploy) return Math.max(deployRecordsSince, versionOfKind(command.type))
-  if (command.type === 'token.create' && command.token.hosts) return tokenHostsSince
   if (command.audit !== undefined) return Math.max(auditVersion, versionOfKind(command.type))
-  if ('patch' in command && 'emptyConfig' in command.patch) return 4
   return versionOfKind(command.type)
 }
 

@@ -1,6 +1,6 @@
 /**
  * Finds what a command uses that an older fnd would misread, each with the command version from
- * which it is understood. Pure. An unknown setting needs the newest version.
+ * which it is understood. Pure. An unknown field or setting needs the newest version.
  */
 
 import { bundlesInSettings } from '../../model/images/stored-image.ts'
@@ -8,13 +8,7 @@ import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { isScheduleKey, schedulePrefix } from '../../model/schedules/schedule.ts'
 import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings/settings.ts'
 import { ownCommandVersion, versionOfKind } from './codec.ts'
-import {
-  type AppPatch,
-  type Command,
-  type FnPatch,
-  stepsIn,
-  type TriggerPatch,
-} from './commands.ts'
+import { type Command, stepsIn } from './commands.ts'
 import type { Reads } from './state.ts'
 
 export interface Feature {
@@ -24,28 +18,26 @@ export interface Feature {
   readonly since: number
 }
 
-type Field = keyof (App & AppPatch & Fn & FnPatch & Trigger & TriggerPatch)
-
-/** A new field of an object or a patch does not compile until it has a version here. */
-const fieldVersions: Readonly<Record<Field, number>> = {
-  id: 1,
-  name: 1,
-  appId: 1,
-  fnId: 1,
-  type: 1,
-  source: 1,
-  image: 1,
-  memoryMb: 1,
-  timeoutS: 1,
-  idleTimeoutS: 1,
-  config: 1,
-  annotations: 1,
-  syslogUrl: 1,
-  shape: 1,
-  createdMs: 1,
-  updatedMs: 1,
-  emptyConfig: 4,
-}
+/** The fields of objects and patches that the last release knows. */
+const releasedFields = [
+  'id',
+  'name',
+  'appId',
+  'fnId',
+  'type',
+  'source',
+  'image',
+  'memoryMb',
+  'timeoutS',
+  'idleTimeoutS',
+  'config',
+  'annotations',
+  'syslogUrl',
+  'shape',
+  'createdMs',
+  'updatedMs',
+  'emptyConfig',
+]
 
 const commandNames: Partial<Record<Command['type'], string>> = {
   'token.revoke': 'revoking the tokens that were made with a token (--keep-created keeps them)',
@@ -112,10 +104,9 @@ function writesOf(command: Command, objects: Objects): Write[] {
 }
 
 function featuresOfWrite({ kind, fields, old }: Write): Feature[] {
-  const features = (Object.keys(fields) as Field[]).map(field => ({
-    name: `the field ${field}`,
-    since: fieldVersions[field] ?? ownCommandVersion,
-  }))
+  const features = Object.keys(fields)
+    .filter(field => !releasedFields.includes(field))
+    .map(field => ({ name: `the field ${field}`, since: ownCommandVersion }))
   return [...features, ...settingFeatures(kind, fields.annotations ?? {}, old?.annotations ?? {})]
 }
 
@@ -129,12 +120,10 @@ function settingFeatures(kind: ObjectKind, written: Annotations, old: Annotation
   return Object.entries(written)
     .filter(([key, text]) => key.startsWith(settingPrefix) && !isRemoval(text) && old[key] !== text)
     .map(([key, text]) => {
-      const isSchedule = isScheduleKey(key)
-      const setting = (isSchedule ? schedulePrefix : key).slice(settingPrefix.length)
+      const setting = (isScheduleKey(key) ? schedulePrefix : key).slice(settingPrefix.length)
       const valueVersion = versions.get(`${setting}=${text}`)
       if (valueVersion !== undefined)
         return { name: `the setting ${key}=${text}`, since: valueVersion }
-      const name = isSchedule ? 'schedules' : `the setting ${key}`
-      return { name, since: versions.get(setting) ?? ownCommandVersion }
+      return { name: `the setting ${key}`, since: versions.get(setting) ?? ownCommandVersion }
     })
 }

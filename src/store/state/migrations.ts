@@ -1,7 +1,7 @@
 /**
  * The one list of migrations of replicated rows. Those of a command version run in the transaction
  * that raises the cluster to it, and on the rows of an older backup from which one app is restored.
- * `migrate.ts` writes their results.
+ * `migrate.ts` writes their results. Decision 0011 lists the migrations of a node's own files.
  *
  * Until then, as during a rolling upgrade, the rows are unmigrated, and code must treat them as the
  * last release did. `State.clusterVersion()` changes together with the route table, and every route

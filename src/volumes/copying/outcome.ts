@@ -14,7 +14,6 @@ const isChangedDatabase = is.object({
   isReplaced: is.boolean,
 })
 
-/** A home of an earlier release sends neither field. */
 export type CopyOutcome = is.Infer<typeof isCopyOutcome>
 export const isCopyOutcome = is.object({
   databases: is.optional(is.array(isChangedDatabase)),

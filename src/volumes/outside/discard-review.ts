@@ -86,7 +86,6 @@ export class DiscardReview {
       { cluster, exec },
       { fnId: route.fn.id, paths: added },
     )
-    // A node of an older release names its files, but does not hand them over.
     const lost = files.filter(({ fnId, node, path }) => {
       const adopted = outsideFiles.filter(one => one.node === node).map(one => one.path)
       return fnId === route.fn.id && pathsOutside([path], [...adopted, ...uploads]).length > 0

@@ -43,7 +43,7 @@ export function serveOutsideFiles(deps: OutsideFilesDeps): void {
   })
 }
 
-/** Sorted by `mostWrittenFirst`. Nodes of older releases report nothing, and adopt nothing. */
+/** Sorted by `mostWrittenFirst`. */
 export async function findOutsideFiles(
   deps: OutsideFilesDeps,
   search: Search,

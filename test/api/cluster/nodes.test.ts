@@ -34,7 +34,7 @@ describe('nodes', () => {
       address: '10.0.0.2:8081',
       api_url: 'http://10.0.0.2:8080',
       version: '0.1.0',
-      commit: 'ae7da61',
+      commit: null,
       command_version: 3,
       lag: null,
       rtt_ms: 1.25,

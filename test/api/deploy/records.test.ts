@@ -231,7 +231,7 @@ test('a rollback after a failed trial start does not undo the deploy before it',
   expect(await fnd.audit('action=app.rollback&app=tried')).toHaveLength(1)
 })
 
-test('the requests of an older client share a record, by the age of its deploy', async () => {
+test('requests without a deploy lock share a record, by the age of their deploy', async () => {
   const { deploy, records, images } = appNamed('older')
   await deploy({ db: {}, web: {} })
   await deploy({ db: { image: 'a:2' } }, {}, { 'fnd-deploy-age': '0' })

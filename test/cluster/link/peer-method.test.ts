@@ -12,34 +12,30 @@ import { ownCommandVersion } from '../../../src/store/state/codec.ts'
 import { MemoryNet } from '../memory-peers.ts'
 
 /**
- * Every peer method, by the command version of the first release that serves it. Older members
- * respond with `peer-method-unknown`, which the caller must handle. A name that the last release
- * calls may not change or go.
+ * Every peer method, under the floor or the later command version that adds it. To a new one, the
+ * last release responds with `peer-method-unknown`, which the caller must handle. A name that the
+ * last release calls may not change or go.
  */
 const methodsSince: Readonly<Record<number, string>> = {
-  3: 'bundle.get bundle.has bundle.put cluster propose snapshot.offer snapshot.put',
-  5: `fn.instances lb.stats load node.usage queue.commit queue.report queue.run
-      queue.running queue.survey v1.calls warm body.get body.put`,
-  6: `body.has console.redeem files.scan fn.trial history keys.catch-up logs.open logs.page
-      node.activity node.free-bytes node.platform node.problems node.requires-isolation
-      node.version processes.change processes.report quota.use rate.counts recovery.proof
-      redis.catch-up redis.clients redis.pubsub session.find tokens.catch-up
-      virtual-ip.claim virtual-ip.release logs.tail release.run tree.get tree.put`,
-  7: `exec.input keys.get rollouts.report state.hash state.is-intact volume.remove-path
-      volume.report volume.snapshot volume.stage volume.stopping
-      exec.start pack.get pack.has pack.put state.snapshot volume.copy-in`,
-  8: `backup.waiting-files certificate.retry
-      node.daemon release.running webhook.report rollouts.root-errors services.report
-      offsite.job offsite.progress
-      service.trial-databases service.unkept-files volume.make-room volume.contact
-      volume.collect-files volume.replace volume.rescued-files`,
-  9: 'node.network offsite.was-down service.start-result service.written',
-  10: 'app.names port.found port.state volume.merge',
-  11: `commands.running exec.containers exec.enter port.check-primary port.probe
-      app.starts deploy-lock.uses rollouts.stop-replaced service.first-failures services.usage
-      volume.snapshot-app volume.snapshot-together
-      volume.claim-uploads volume.collect-uploads volume.written-upload`,
-  12: 'volume.add-subfolders volume.refresh-files',
+  12: `app.names app.starts backup.waiting-files body.get body.has body.put bundle.get bundle.has
+    bundle.put certificate.retry cluster commands.running console.redeem deploy-lock.uses
+    exec.containers exec.enter exec.input exec.start files.scan fn.instances fn.trial history
+    keys.catch-up keys.get lb.stats load logs.open logs.page logs.tail node.activity
+    node.daemon node.free-bytes node.network node.platform node.problems
+    node.requires-isolation node.usage node.version offsite.job offsite.progress
+    offsite.was-down pack.get pack.has pack.put port.check-primary port.found port.probe
+    port.state processes.change processes.report propose queue.commit queue.report queue.run
+    queue.running queue.survey quota.use rate.counts recovery.proof redis.catch-up
+    redis.clients redis.pubsub release.run release.running rollouts.report rollouts.root-errors
+    rollouts.stop-replaced service.first-failures service.start-result service.trial-databases
+    service.unkept-files service.written services.report services.usage session.find
+    snapshot.offer snapshot.put state.hash state.is-intact state.snapshot tokens.catch-up
+    tree.get tree.put v1.calls virtual-ip.claim virtual-ip.release volume.add-subfolders
+    volume.claim-uploads volume.collect-files volume.collect-uploads volume.contact
+    volume.copy-in volume.make-room volume.merge volume.refresh-files volume.remove-path
+    volume.replace volume.report volume.rescued-files volume.snapshot volume.snapshot-app
+    volume.snapshot-together volume.stage volume.stopping volume.written-upload warm
+    webhook.report`,
 }
 
 /** Methods for files are defined once, with the name of the kind as their prefix. */

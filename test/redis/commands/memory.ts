@@ -99,7 +99,6 @@ export class MemoryRedis implements ExecutionContext {
   readonly rows = new MemoryRows()
   readonly limits: ExecutionLimits
   readonly counters = { id: '', hits: 0, misses: 0, expired: 0, writes: 0 }
-  mayPageStrings = true
   work = entryWork
   nowMs = 1_700_000_000_000
   changed: Bytes[] = []

@@ -48,13 +48,6 @@ test('a transaction can use small parts of large values many times', () => {
   expect(redis.run('get count')).toBe(redis.run('get whole'))
 })
 
-test('a string stays in one row if its context allows no pages', () => {
-  const redis = new MemoryRedis()
-  redis.mayPageStrings = false
-  redis.run('setbit k 40000 1')
-  expect([...redis.rows.values.values()]).toContain(`${'\0'.repeat(5000)}\x80`)
-})
-
 test('MEMORY USAGE gives what a key adds to its app', () => {
   const writes = [
     [['set k v ex 100']],

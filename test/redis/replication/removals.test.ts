@@ -1,4 +1,4 @@
-/** Hidden ranges in the executor: older members, long requests, watches and changes of leader. */
+/** Hidden ranges in the executor: long requests, watches and changes of leader. */
 import { expect, test } from 'bun:test'
 import { trialWork } from '../../../src/redis/data/work.ts'
 import { hasHiddenRows } from '../commands/memory.ts'

@@ -75,7 +75,7 @@ describe('a backup', () => {
     const sum = spawnSync('sha256sum', ['-c', 'backup.json.sha256'], { cwd: folder })
     expect(sum.status).toBe(0)
     const head = JSON.parse(readFileSync(join(folder, 'backup.json'), 'utf8'))
-    expect(head).toMatchObject({ ...origin, format: 1, index: 2, term: 2 })
+    expect(head).toMatchObject({ ...origin, format: 3, index: 2, term: 2 })
     expect(head.files[0]).toEqual({
       path: 'store/state.db',
       bytes: taken.bytes,

@@ -1,4 +1,5 @@
 import { expect, test } from 'bun:test'
+import { floor } from '../../../src/model/floor.ts'
 import type { Annotations } from '../../../src/model/objects.ts'
 import { settingError, settingVersions } from '../../../src/model/settings/settings.ts'
 import { ownCommandVersion } from '../../../src/store/state/codec.ts'
@@ -7,14 +8,14 @@ import { featuresOf, newImagesOf } from '../../../src/store/state/features.ts'
 import { aFn, aTrigger } from '../sample.ts'
 
 const kinds = ['app', 'fn', 'trigger'] as const
-const oldFn = { ...aFn('F', 'A'), image: 'old', annotations: { 'fnd.io/attempts': '3' } }
+const oldFn = { ...aFn('F', 'A'), image: 'old', annotations: { 'fnd.io/open-invoke': 'true' } }
 const oldTrigger = { ...aTrigger('T', 'A', 'F'), source: '/users/:id' }
 const objects = { app: () => undefined, fn: () => oldFn, trigger: () => oldTrigger }
 
-/** Lists what the first release does not support. */
+/** Lists what the last release does not support. */
 function newer(command: Command): string[] {
   return featuresOf(command, objects)
-    .filter(({ since }) => since > 3)
+    .filter(({ since }) => since > floor.commandVersion)
     .map(({ name, since }) => `${name}: ${since}`)
 }
 
@@ -34,6 +35,33 @@ test.each([...kinds])('no setting of %s needs a later version than ours', kind =
   expect(Math.max(...Object.values(settingVersions[kind]))).toBeLessThanOrEqual(ownCommandVersion)
 })
 
+/** Add to these only when the floor rises. A new setting needs `since` instead. */
+const releasedSettings = {
+  app: `allow-from allow-ports dialect invoke-key isolated memory-quota restoring service-names`,
+  fn: `aliases always-on any-port args async async-methods async-status async-timeout attempts
+    commands compress concurrency container-hostname cpus depends-on dialect digest disk
+    entrypoint-args file-modes files format headers health-command health-interval health-path
+    health-retries health-timeout ignore-health-of image-volumes init instances jwt-key
+    keep-failed keep-image-volumes keep-prefix keep-results layers limit-memory max-concurrency
+    max-instances max-rate max-retry-delay max-running max-waiting min-instances named-volumes
+    network on-failure on-success pause-after-ms paused pids-limit port port-variable
+    primary-check private processes proxy-protocol publish publish-idle-timeout pull rate-limit
+    rate-limit-by release-timeout replica-group restart retry-delay route run-once runtime
+    schedule. secret-files service-entrypoint snapshot-every spa start-timeout stdin-open sticky
+    stop-signal stop-timeout stopped-at tcp tmpfs tmpfs-size tty ulimits unset-variables
+    update-order user volume-failover volume-layout volume-options volume-size volume-subfolders
+    volumes working-dir`,
+  trigger: `default-host host methods redirect-www share-host`,
+}
+
+test.each([...kinds])('each setting of %s that the last release lacks has a version', kind => {
+  const released = releasedSettings[kind].split(/\s+/)
+  const unversioned = Object.entries(settingVersions[kind]).filter(
+    ([name, since]) => since <= floor.commandVersion && !released.includes(name),
+  )
+  expect(unversioned).toEqual([])
+})
+
 test('every value that a setting gained later has a version of its own', () => {
   const unlisted = kinds.flatMap(kind =>
     settingsOf(kind).flatMap(name => {
@@ -46,7 +74,7 @@ test('every value that a setting gained later has a version of its own', () => {
   expect(unlisted).toEqual([
     'app dialect: "fn" "iron"',
     'fn network: "host" "none"',
-    'fn format: "http-stream" "http" "json" "default"',
+    'fn format: "http-stream" "http" "json" "cloudevent" "default"',
     'fn dialect: "fn" "iron"',
     'fn pull: "missing" "always" "never"',
     'fn runtime: "embedded" "node"',
@@ -61,21 +89,19 @@ test('a setting without a version needs the newest', () => {
   ])
 })
 
-test('a value that is newer than its setting needs its own version', () => {
-  expect(newer(annotate({ 'fnd.io/format': '"json"', 'other/key': '1' }))).toEqual([])
-  expect(newer(annotate({ 'fnd.io/format': '"cloudevent"' }))).toEqual([
-    'the setting fnd.io/format="cloudevent": 5',
-  ])
-})
-
 test('removing a setting, or sending back what was read, needs no version', () => {
-  expect(newer(annotate({ 'fnd.io/attempts': '3', 'fnd.io/async': '""' }))).toEqual([])
-  expect(newer(annotate({ 'fnd.io/attempts': '4' }))).toEqual(['the setting fnd.io/attempts: 5'])
+  const annotations = { 'fnd.io/open-invoke': 'true', 'fnd.io/new': '""', 'other/key': '1' }
+  expect(newer(annotate(annotations))).toEqual([])
+  expect(newer(annotate({ 'fnd.io/open-invoke': 'false' }))).toHaveLength(1)
 })
 
 test('the commands within a batch are checked', () => {
-  const fn = { ...oldFn, image: 'new', annotations: { 'fnd.io/schedule.daily': '{}' } }
+  const annotations = { ...oldFn.annotations, 'fnd.io/schedule.daily': '{}' }
+  const fn = { ...oldFn, image: 'new', annotations, added: 1 }
   const batch: Command = { type: 'batch', commands: [{ type: 'fn.create', fn }] }
-  expect(newer(batch)).toEqual(['the command batch: 4', 'schedules: 5'])
+  expect(newer(batch)).toEqual([
+    `the field added: ${ownCommandVersion}`,
+    'the setting fnd.io/open-invoke: 13',
+  ])
   expect(newImagesOf(batch, { ...objects, wantedFiles: () => [] })).toEqual(['new'])
 })

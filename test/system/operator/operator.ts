@@ -23,16 +23,15 @@ import { Site } from './site.ts'
 import type { Setup, Step } from './steps.ts'
 import { hostNameOf } from './workloads.ts'
 
+/** How long the site may take to reach the promised state by itself. */
+const patienceMs = 30_000
+
 export interface OperatorOptions {
   readonly setup: Setup
   /** The executable under test. */
   readonly program: string
   /** The nodes start with this executable instead, until a step upgrades them. */
   readonly formerProgram?: string | undefined
-  /** How long the site may take to reach the promised state by itself. */
-  readonly patienceMs?: number
-  /** Lets a search look past one fault for another. */
-  readonly ignores?: (difference: Difference, action: Action) => boolean
 }
 
 export class DifferenceError extends Error {
@@ -53,7 +52,7 @@ export class Operator implements AsyncDisposable {
   /** Every state that fits all that was seen. They can differ in what a rollback will do. */
   #models: Model[]
   #outcomes: Outcome[] = []
-  #action: Action
+  readonly #firstAction: Action
   #source: Source
   #number = 2
   readonly #hosts = new Set<number>()
@@ -65,14 +64,14 @@ export class Operator implements AsyncDisposable {
     this.site = new Site(setup)
     this.#performer = new Performer(this.site, program)
     this.#models = [emptyModel(setup, formerProgram === undefined ? 0 : setup.nodes)]
-    this.#action = first
+    this.#firstAction = first
     this.#source = first.source
   }
 
   /** Starts the nodes, and makes the first deploy. */
   async start(): Promise<void> {
     await this.site.start(this.#options.formerProgram ?? this.#options.program)
-    await this.#act(this.#action, false)
+    await this.#act(this.#firstAction, false)
   }
 
   allows(step: Step): boolean {
@@ -90,7 +89,6 @@ export class Operator implements AsyncDisposable {
 
   async #act(action: Action, isQuiet: boolean): Promise<void> {
     const { site } = this
-    this.#action = action
     this.#outcomes = this.#models.flatMap(model => outcomesOf(model, action))
     this.#hosts.add(this.#source.host)
     site.transcript = []
@@ -141,8 +139,7 @@ export class Operator implements AsyncDisposable {
   }
 
   #differencesOf(compare: Comparison): Difference[][] {
-    const counts = (one: Difference) => this.#options.ignores?.(one, this.#action) !== true
-    return this.#outcomes.map(outcome => compare(outcome).filter(counts))
+    return this.#outcomes.map(outcome => compare(outcome))
   }
 
   /** Keeps the outcomes that fit. If there is none, it reports the closest. */
@@ -155,7 +152,7 @@ export class Operator implements AsyncDisposable {
 
   /** Looks again until an outcome fits, or the patience ends. */
   async #narrowSoon(look: () => Comparison | Promise<Comparison>): Promise<void> {
-    const endMs = performance.now() + (this.#options.patienceMs ?? 30_000)
+    const endMs = performance.now() + patienceMs
     const settled = await until(
       async () => {
         const compare = await look()

@@ -1,10 +1,10 @@
 /**
- * A handler of each form sees what it saw in 0.8.0, and so does its caller: both releases get the
+ * A handler of each form sees what it saw in the last release, and so does its caller: both get the
  * same random calls.
  *
  * `FND_SEED` and `FND_ROUNDS` choose the calls and multiply their number. `FND_CALLS_REFERENCE`
- * names an executable in place of 0.8.0, and `FND_CALLS_RUNTIME=node` deploys to the newest Node,
- * which needs a reference that has that runtime.
+ * names an executable in place of that release, and `FND_CALLS_RUNTIME=node` deploys to the newest
+ * Node.
  */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { binary } from '../../e2e/fnd.ts'

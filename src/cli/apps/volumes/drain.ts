@@ -17,8 +17,6 @@ export async function waitForVolumesToLeave(
   const noted = new Set<string>()
   for (let idleMs = 0; idleMs < idleMsMax; await Bun.sleep(pollMs)) {
     const response = await client.open('GET /fnd/v1/volumes')
-    // An older server has no volumes.
-    if (response.status === 404) return
     const own = response.ok
       ? (await response.json()).items.filter(one => one.node === node)
       : undefined

@@ -9,13 +9,13 @@ export interface Summary {
   readonly until: string
 }
 
-/** Undefined if the server is of an older release, or the token may not read the history. */
+/** Undefined if the token may not read the history. */
 export async function fetchSummary(client: FndClient, fnId: string): Promise<Summary | undefined> {
   const read = async (since: string, step?: string) => {
     const response = await client.open('GET /fnd/v1/history', {
       query: { fn_id: fnId, since, step },
     })
-    if (response.status === 404 || response.status === 403) return undefined
+    if (response.status === 403) return undefined
     if (!response.ok) throw await client.failure(response)
     return await response.json()
   }

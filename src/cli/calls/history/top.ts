@@ -58,32 +58,18 @@ function textOf(top: Top, window: string): string {
 }
 
 async function fetchTop(client: FndClient, query: QueryOf<'GET /fnd/v1/top'>): Promise<Top> {
-  try {
-    const [top, usage] = await Promise.all([
-      client.request('GET /fnd/v1/top', { query }),
-      fetchUsage(client, query),
-    ])
-    const down = (await listServices(client)).filter(isTrouble)
-    return {
-      ...top,
-      missing_nodes: [...new Set([...top.missing_nodes, ...usage.missing_nodes])],
-      service_usage: usage.items.slice(0, Number(query.limit)),
-      services_down: down.filter(one => !query.app_id || one.app_id === query.app_id),
-    }
-  } catch (cause) {
-    const isOld = cause instanceof CliError && cause.reason === 'not-found'
-    if (!isOld || cause.code === 'app-not-found') throw cause
-    throw new CliError('failed', `${client.url} keeps no history`, { hint: 'upgrade the server' })
+  const ofApp = { app_id: query.app_id, consistency: 'local' }
+  const [top, usage] = await Promise.all([
+    client.request('GET /fnd/v1/top', { query }),
+    client.request('GET /fnd/v1/service-usage', { query: ofApp }),
+  ])
+  const down = (await listServices(client)).filter(isTrouble)
+  return {
+    ...top,
+    missing_nodes: [...new Set([...top.missing_nodes, ...usage.missing_nodes])],
+    service_usage: usage.items.slice(0, Number(query.limit)),
+    services_down: down.filter(one => !query.app_id || one.app_id === query.app_id),
   }
-}
-
-async function fetchUsage(client: FndClient, { app_id }: QueryOf<'GET /fnd/v1/service-usage'>) {
-  const query = { app_id, consistency: 'local' }
-  const response = await client.open('GET /fnd/v1/service-usage', { query })
-  // An older server lacks the route.
-  if (response.status === 404) return { items: [], missing_nodes: [] }
-  if (!response.ok) throw await client.failure(response)
-  return response.json()
 }
 
 /** Runs until it is interrupted. It outlasts a restart of the server. */

@@ -34,8 +34,7 @@ interface Owner {
 export async function addPrebuiltAddons(terminal: Terminal, job: AddonJob): Promise<void> {
   const owners = ownersBelow(job.dir)
   if (owners.length === 0) return
-  // An older server does not name its processor.
-  const others = (await job.platforms()).filter(one => one.cpu && !fits(one, ownPlatform()))
+  const others = (await job.platforms()).filter(one => !fits(one, ownPlatform()))
   for (const platform of others) {
     const where = describePlatforms([platform])
     for (const owner of owners) {

@@ -65,7 +65,7 @@ async function planAndUndo(
   const { client, terminal } = session
   const input = { app_id: app.id, body: { ...wanted, dry_run: true } }
   const plan = await client.read(await client.open(rollbackRoute, input))
-  const { deploy, failed_tries: tries = [] } = plan
+  const { deploy, failed_tries: tries } = plan
   const body = { ...wanted, deploy: deploy.number }
   if (deploy.number === 0) {
     terminal.note(describeAttempt(app.name, deploy))
@@ -105,7 +105,7 @@ async function undo(session: Session, app: WireApp, body: RollbackInput): Promis
   const { response, rollouts, changed } = await sendChange(session, rollbackRoute, input)
   const result = await session.client.read(response)
   // The note comes first, because the former code may not start until its data is back too.
-  const undone = [result.deploy, ...(result.failed_tries ?? [])]
+  const undone = [result.deploy, ...result.failed_tries]
   const restorable = undone.findLast(one => one.snapshots.length > 0)
   session.terminal.note(describeData(app.name, restorable ?? result.deploy, undone.length))
   await noteFailedTries(session, app, Math.min(...undone.map(one => one.number)))

@@ -27,12 +27,10 @@ export async function planRepeatably(
 async function readBasis(client: FndClient, name: string): Promise<string> {
   const app = name === '' ? undefined : await findApp(client, name)
   if (app === undefined) return ''
-  const [fns, response] = await Promise.all([
+  const [fns, { items: records }] = await Promise.all([
     listFns(client, app.id),
-    client.open('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }),
+    client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }),
   ])
-  // An older server keeps no records.
-  const records = response.status === 404 ? [] : (await client.read(response)).items
   const changes = records.map(one => [one.number, one.functions, one.files, one.profiles])
   return JSON.stringify([app, fns, changes])
 }

@@ -1,5 +1,6 @@
 /** Turns an app and its uploaded code into the bodies for `POST /fnd/v1/projects`. */
 
+import { floor } from '../../../model/floor.ts'
 import { isWholeApp } from '../../../model/manifests/manifest.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
 import { roleOf } from '../../../model/services/order.ts'
@@ -124,7 +125,7 @@ function bodyOf({ app }: Target, fns: readonly UploadedFn[], options: DeployOpti
     ...app,
     functions,
     service_names: serviceNamesOf(fns),
-    settings_version: Math.max(...allSettings.map(({ since }) => since)),
+    settings_version: Math.max(...allSettings.map(({ since = floor.commandVersion }) => since)),
     prune,
     check,
     dry_run: isDry,

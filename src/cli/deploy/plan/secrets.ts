@@ -49,7 +49,7 @@ export async function warnOfHiddenValues(
       warn(`${app.name}/${fn.name}`, own, namesOf(fn))
     }
   } catch (error) {
-    // The first release has no secrets, and the deploy itself reports any other failure.
+    // The deploy itself reports the failure.
     if (!(error instanceof CliError)) throw error
   }
 }

@@ -24,11 +24,8 @@ async function warningsOf(
   reword: (text: string) => string,
 ): Promise<string[]> {
   try {
-    const response = await client.open('POST /fnd/v1/fns/:fn_id/certificates', { fn_id })
-    // An older server lacks the route.
-    if (response.status === 404) return []
-    if (!response.ok) throw await client.failure(response)
-    return (await response.json()).items.map(one => describe({ ...one, hint: reword(one.hint) }))
+    const { items } = await client.request('POST /fnd/v1/fns/:fn_id/certificates', { fn_id })
+    return items.map(one => describe({ ...one, hint: reword(one.hint) }))
   } catch (cause) {
     // The deploy itself has succeeded.
     if (!(cause instanceof CliError)) throw cause

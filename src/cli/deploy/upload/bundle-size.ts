@@ -12,7 +12,7 @@ export async function checkBundleSize(
 ): Promise<void> {
   if (totalOf(files) < checkedBytesMin) return
   const status = await client.request('GET /fnd/v1/status')
-  checkBytes(files, status.bundle_bytes_max ?? Number.POSITIVE_INFINITY)
+  checkBytes(files, status.bundle_bytes_max)
 }
 
 function sizeOf({ content }: BundleFile): number {

@@ -11,9 +11,8 @@ import {
   readContexts,
   writeContexts,
 } from '../../../config/contexts.ts'
-import type { RouteKey } from '../../../wire/routes.ts'
 import { readSecret } from '../../apps/secrets.ts'
-import { FndClient, type RouteResponse } from '../../client.ts'
+import { FndClient } from '../../client.ts'
 import { readTextFile } from '../../env-file.ts'
 import type { Session } from '../../session.ts'
 import { isExposed, plainHttpError } from '../../token-fetch.ts'
@@ -110,23 +109,16 @@ async function identify(client: FndClient): Promise<Identity> {
   const notFnd = new CliError('failed', `${client.url} does not respond like an fnd server`, {
     hint: 'check the URL; if the admin API has an address of its own, log in there',
   })
-  const read = async <Key extends RouteKey>(response: RouteResponse<Key>) => {
-    if (response.status === 404) return undefined
-    if (response.status === 401) {
-      const { message } = await client.failure(response)
-      throw new CliError('unauthorized', `cannot log in to ${client.url}: ${message}`, {
-        hint: 'an admin can create a token with: fnd tokens create',
-      })
-    }
-    if (!response.ok) throw await client.failure(response)
-    return response.json().catch(() => Promise.reject(notFnd))
+  const response = await client.open('GET /fnd/v1/whoami')
+  if (response.status === 404) throw notFnd
+  if (response.status === 401) {
+    const { message } = await client.failure(response)
+    throw new CliError('unauthorized', `cannot log in to ${client.url}: ${message}`, {
+      hint: 'an admin can create a token with: fnd tokens create',
+    })
   }
-  const found = await read(await client.open('GET /fnd/v1/whoami'))
-  // An older server lacks that route, and has only the admin token.
-  if (found === undefined) {
-    const apps = await read(await client.open('GET /v2/apps', { query: { per_page: 1 } }))
-    if (Array.isArray(apps?.items)) return { role: 'admin' }
-  }
+  if (!response.ok) throw await client.failure(response)
+  const found = await response.json().catch(() => Promise.reject(notFnd))
   if (typeof found?.role !== 'string') throw notFnd
   const textOf = (value: unknown) => (typeof value === 'string' && value !== '' ? value : undefined)
   return { role: found.role, app: textOf(found.app), expires_at: textOf(found.expires_at) }

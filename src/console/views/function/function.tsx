@@ -116,9 +116,7 @@ function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
       )}
       {tab === 'settings' && (
         <Loaded query={details}>
-          {data => (
-            <Settings limitsMemory={fn.limits_memory !== false} name={fn.function} fn={data} />
-          )}
+          {data => <Settings limitsMemory={fn.limits_memory} name={fn.function} fn={data} />}
         </Loaded>
       )}
       {tab === 'test' && (

@@ -17,7 +17,6 @@ import { isNotImage } from './service.ts'
 export const access = {
   isPrivate: {
     name: 'private',
-    since: 6,
     type: boolean,
     default: false,
     help: "require a token or the app's invoke key for every call",
@@ -45,7 +44,6 @@ export const access = {
   },
   rateLimit: {
     name: 'rate-limit',
-    since: 6,
     type: countPerPeriod,
     defaultText: 'no limit',
     help: 'requests to accept, such as 100/s or 600/m; further ones get 429',
@@ -53,7 +51,6 @@ export const access = {
   },
   rateLimitBy: {
     name: 'rate-limit-by',
-    since: 6,
     type: callerKind,
     defaultText: 'all callers share it',
     help: 'give each address, token or header:<name> its own --rate-limit',
@@ -65,7 +62,6 @@ export const access = {
 export const responses = {
   keepsPrefix: {
     name: 'keep-prefix',
-    since: 8,
     type: boolean,
     default: false,
     help: 'pass on the path of --host or --path, such as /api',
@@ -74,7 +70,6 @@ export const responses = {
   },
   isCompressed: {
     name: 'compress',
-    since: 7,
     type: boolean,
     default: false,
     help: 'compress text responses with brotli or gzip',
@@ -84,7 +79,6 @@ export const responses = {
   },
   isSpa: {
     name: 'spa',
-    since: 7,
     type: boolean,
     default: false,
     help: "serve a static site's index.html for pages that have no file",
@@ -98,7 +92,6 @@ export const responses = {
 export const route = {
   path: {
     name: 'route',
-    since: 5,
     type: string('path', 'a path of at most 4096 characters', text =>
       /^\/\P{Cc}{0,4095}$/u.test(text),
     ),
@@ -109,7 +102,6 @@ export const route = {
   },
   headers: {
     name: 'headers',
-    since: 5,
     type: headerMap,
     help: 'headers to add to responses under `/r/`',
     restarts: false,
@@ -117,7 +109,6 @@ export const route = {
   },
   jwtKey: {
     name: 'jwt-key',
-    since: 5,
     type: string('key', 'a string of at most 4096 characters', text => text.length <= 4096),
     help: 'every call needs a JWT signed with this key',
     restarts: false,
@@ -125,7 +116,6 @@ export const route = {
   },
   tmpMb: {
     name: 'tmpfs-size',
-    since: 5,
     type: mebibytes(1, 2 ** 20),
     help: "size of a container's `/tmp`",
     restarts: true,
@@ -136,7 +126,6 @@ export const route = {
   // route's format.
   hotInstancesMax: {
     name: 'max-concurrency',
-    since: 5,
     type: integer(1, 2 ** 31 - 1),
     help: 'maximum number of instances on one node, as in IronFunctions',
     note: 'It is ignored if the format is `default` or `max_instances` is set.',

@@ -25,7 +25,6 @@ export const milliCpusMax = 1_024_000
 export const limits = {
   memoryMb: {
     name: 'memory',
-    since: 1,
     type: mebibytes(1, 1_048_576),
     default: 128,
     serviceDefault: 512,
@@ -35,7 +34,6 @@ export const limits = {
   },
   timeoutS: {
     name: 'timeout',
-    since: 1,
     type: seconds(1, 300),
     default: 30,
     help: 'time limit of a call, in seconds or with a unit',
@@ -44,7 +42,6 @@ export const limits = {
   },
   idleTimeoutS: {
     name: 'idle-timeout',
-    since: 1,
     type: seconds(1, 3600),
     default: 30,
     serviceDefault: 3600,
@@ -56,7 +53,6 @@ export const limits = {
 export const instance = {
   concurrency: {
     name: 'concurrency',
-    since: 3,
     type: integer(1, 1000),
     defaultText: '100 for web services and for fetch and handler modules, otherwise 1',
     help: 'calls that one instance handles at a time',
@@ -66,7 +62,6 @@ export const instance = {
   },
   instancesMin: {
     name: 'min-instances',
-    since: 3,
     type: integer(0, 1000),
     default: 0,
     help: 'instances to keep running on each node, even without calls',
@@ -76,7 +71,6 @@ export const instance = {
   },
   isAlwaysOn: {
     name: 'always-on',
-    since: 7,
     type: boolean,
     default: false,
     serviceDefault: true,
@@ -86,7 +80,6 @@ export const instance = {
   },
   instancesMax: {
     name: 'max-instances',
-    since: 3,
     type: integer(1, 1000),
     defaultText: 'no limit; 1 with a volume',
     help: 'maximum instances on each node; further calls wait',
@@ -95,7 +88,6 @@ export const instance = {
   },
   milliCpus: {
     name: 'cpus',
-    since: 5,
     type: milliCores(milliCpusMax),
     defaultText: 'no limit',
     help: 'CPU limit of an instance, in cores, such as 0.5',
@@ -104,7 +96,6 @@ export const instance = {
   },
   stopTimeoutS: {
     name: 'stop-timeout',
-    since: 6,
     type: seconds(1, 600),
     default: 10,
     help: 'time between SIGTERM and SIGKILL, in seconds or with a unit',
@@ -113,7 +104,6 @@ export const instance = {
   },
   isSticky: {
     name: 'sticky',
-    since: 6,
     type: boolean,
     default: false,
     help: 'send each visitor to the same instance and version, by a cookie',
@@ -122,7 +112,6 @@ export const instance = {
   },
   network: {
     name: 'network',
-    since: 3,
     type: oneOf('mode', ['host', 'none']),
     default: 'host',
     help: 'network access of an instance',
@@ -131,8 +120,6 @@ export const instance = {
   },
   format: {
     name: 'format',
-    since: 3,
-    valuesSince: { cloudevent: 5 },
     type: oneOf('format', formats),
     default: 'http-stream',
     help: 'protocol between fnd and a container',
@@ -142,7 +129,6 @@ export const instance = {
   },
   dialect: {
     name: 'dialect',
-    since: 3,
     type: oneOf('dialect', ['fn', 'iron']),
     default: 'fn',
     help: 'follow Fn or IronFunctions where their older formats differ',
@@ -150,7 +136,6 @@ export const instance = {
   },
   pull: {
     name: 'pull',
-    since: 3,
     type: oneOf('policy', ['missing', 'always', 'never']),
     default: 'missing',
     help: 'when to pull the image from its registry',
@@ -160,7 +145,6 @@ export const instance = {
   },
   pauseAfterMs: {
     name: 'pause-after-ms',
-    since: 3,
     type: millisecondsOrNever(3_600_000),
     defaultText: "the server's FND_FREEZE_IDLE_MSECS",
     help: 'pause a container that has been idle this long, in ms or with a unit; -1 means never',
@@ -169,7 +153,6 @@ export const instance = {
   },
   layers: {
     name: 'layers',
-    since: 8,
     type: bundleHash,
     defaultText: 'set by fnd deploy',
     help: "load the image from this bundle in the cluster's files, and never pull it",
@@ -180,7 +163,6 @@ export const instance = {
   },
   digest: {
     name: 'digest',
-    since: 3,
     type: string('digest', '"sha256:" and 64 hex digits', text =>
       /^sha256:[0-9a-f]{64}$/.test(text),
     ),

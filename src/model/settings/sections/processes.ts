@@ -7,7 +7,6 @@ import { isNotService, service } from './service.ts'
 export const processes = {
   counts: {
     name: 'processes',
-    since: 6,
     type: processCounts,
     defaultText: '1 of each type',
     help: "how many processes of a Procfile's other types run in the cluster",
@@ -17,7 +16,6 @@ export const processes = {
   },
   stoppedMs: {
     name: 'stopped-at',
-    since: 8,
     type: integer(0, 9_999_999_999_999),
     defaultText: 'not stopped',
     help: 'when the function was stopped, in milliseconds since 1970',
@@ -27,7 +25,6 @@ export const processes = {
   },
   releaseTimeoutS: {
     name: 'release-timeout',
-    since: 6,
     type: seconds(1, 86_400),
     default: 600,
     help: "time limit of a Procfile's release command, in seconds or with a unit",

@@ -83,7 +83,6 @@ const publishedPorts: SettingType<string, readonly PublishedPort[]> = {
 export const published = {
   ports: {
     name: 'publish',
-    since: 11,
     type: publishedPorts,
     help: 'open this port on every node, and pass its traffic to a port of the service',
     note: 'See [Published ports](../topics/published-ports.md). In YAML, it is a list. Without `any_port`, a service restarts when its own ports change.',
@@ -91,7 +90,6 @@ export const published = {
   },
   proxiedPorts: {
     name: 'proxy-protocol',
-    since: 11,
     type: tcpPorts,
     help: "send the client's address, in the PROXY protocol, to this published port of the service",
     note: "It names the service's own port, and is a list in YAML. See [The client's address](../topics/published-ports.md#the-clients-address).",
@@ -100,7 +98,6 @@ export const published = {
   },
   idleTimeoutS: {
     name: 'publish-idle-timeout',
-    since: 11,
     type: seconds(1, 7 * 86_400),
     default: 3600,
     help: 'close a connection to a published port after this time without traffic, in seconds or with a unit',

@@ -6,7 +6,6 @@ import { boolean, destination, duration, integer, methodNames, rate } from '../s
 export const queue = {
   isAsync: {
     name: 'async',
-    since: 5,
     type: boolean,
     default: false,
     help: 'queue every call that arrives at a trigger, and respond with 202',
@@ -16,7 +15,6 @@ export const queue = {
   },
   asyncMethods: {
     name: 'async-methods',
-    since: 6,
     type: methodNames,
     defaultText: 'all',
     help: 'with --async, queue only these methods; others reach the function directly',
@@ -25,7 +23,6 @@ export const queue = {
   },
   asyncStatus: {
     name: 'async-status',
-    since: 6,
     type: { ...integer(200, 204), placeholder: 'status' },
     default: 202,
     help: 'with --async, the status that acknowledges a call; only 202 has a body',
@@ -34,7 +31,6 @@ export const queue = {
   },
   attempts: {
     name: 'attempts',
-    since: 5,
     type: integer(1, 100),
     default: 3,
     help: 'attempts before a queued call counts as failed',
@@ -42,7 +38,6 @@ export const queue = {
   },
   retryDelayMs: {
     name: 'retry-delay',
-    since: 5,
     type: duration('0s', '1d'),
     default: '1s',
     help: 'delay before the first retry; it doubles with each retry',
@@ -52,7 +47,6 @@ export const queue = {
   },
   retryDelayMsMax: {
     name: 'max-retry-delay',
-    since: 5,
     type: duration('0s', '1d'),
     default: '10m',
     help: 'maximum delay between retries',
@@ -62,7 +56,6 @@ export const queue = {
   },
   runningMax: {
     name: 'max-running',
-    since: 5,
     type: integer(1, 1000),
     default: 100,
     help: 'queued calls that may run at once in the cluster',
@@ -71,7 +64,6 @@ export const queue = {
   },
   startIntervalMs: {
     name: 'max-rate',
-    since: 6,
     type: rate,
     defaultText: 'no limit',
     help: 'pace at which queued calls start in the cluster, such as 10/s; the others wait',
@@ -80,7 +72,6 @@ export const queue = {
   },
   isPaused: {
     name: 'paused',
-    since: 6,
     type: boolean,
     default: false,
     help: 'accept queued calls, but start none',
@@ -90,7 +81,6 @@ export const queue = {
   },
   waitingMax: {
     name: 'max-waiting',
-    since: 5,
     type: integer(1, 1_000_000_000),
     default: 1_000_000,
     help: 'unfinished calls that the queue holds; further calls get 429',
@@ -98,7 +88,6 @@ export const queue = {
   },
   timeoutMs: {
     name: 'async-timeout',
-    since: 5,
     type: duration('1s', '6h'),
     defaultText: "the function's timeout",
     help: 'time limit of one attempt, up to 6h',
@@ -106,7 +95,6 @@ export const queue = {
   },
   keepResultsMs: {
     name: 'keep-results',
-    since: 5,
     type: duration('0s', '365d'),
     default: '1d',
     help: 'how long to keep successful and cancelled calls',
@@ -115,7 +103,6 @@ export const queue = {
   },
   keepFailedMs: {
     name: 'keep-failed',
-    since: 5,
     type: duration('0s', '365d'),
     default: '14d',
     help: 'how long to keep failed calls',
@@ -124,14 +111,12 @@ export const queue = {
   },
   onSuccess: {
     name: 'on-success',
-    since: 5,
     type: destination,
     help: 'send the response body of each successful call to this function or URL',
     restarts: false,
   },
   onFailure: {
     name: 'on-failure',
-    since: 5,
     type: destination,
     help: 'send the request body of each failed call to this function or URL',
     restarts: false,

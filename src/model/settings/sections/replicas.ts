@@ -27,7 +27,6 @@ const portAndPath: SettingType<string, PrimaryCheck> = {
 export const replicas = {
   group: {
     name: 'replica-group',
-    since: 11,
     type: string(
       'name',
       'a host name in lower case and without dots, such as db',
@@ -40,7 +39,6 @@ export const replicas = {
   },
   primaryCheck: {
     name: 'primary-check',
-    since: 11,
     type: portAndPath,
     help: "the group's name leads to the member that responds to this HTTP request with 200",
     note: 'See [Replica groups](../topics/replica-groups.md).',

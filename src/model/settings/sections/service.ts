@@ -38,7 +38,6 @@ export const pidsLimitMax = 2 ** 22
 export const service = {
   runtime: {
     name: 'runtime',
-    since: 6,
     type: oneOf('runtime', ['embedded', 'node']),
     default: 'embedded',
     help: "what runs the JavaScript of a function or a web service: fnd's own runtime, or the host's Node",
@@ -48,7 +47,6 @@ export const service = {
   },
   commands: {
     name: 'commands',
-    since: 8,
     type: commandMap,
     defaultText: 'set by fnd deploy',
     help: 'run the image as a web service with these process types',
@@ -58,7 +56,6 @@ export const service = {
   },
   port: {
     name: 'port',
-    since: 8,
     type: { ...integer(1, 65_535), placeholder: 'port' },
     defaultText: 'detected',
     help: 'port on which an image serves HTTP',
@@ -70,7 +67,6 @@ export const service = {
     // In YAML, `entrypoint` belongs to Fn's builds.
     name: 'service-entrypoint',
     flag: 'entrypoint',
-    since: 9,
     type: string('command', 'words without quotes or operators, or "none"', text =>
       /^[\w./][\w ./:=@%+,-]{0,255}$/.test(text),
     ),
@@ -82,7 +78,6 @@ export const service = {
   },
   hasInit: {
     name: 'init',
-    since: 9,
     type: boolean,
     default: true,
     help: "run an init as PID 1 of a web service's container",
@@ -92,7 +87,6 @@ export const service = {
   },
   healthPath: {
     name: 'health-path',
-    since: 6,
     type: string('path', 'a path such as /healthz', text => /^\/[!-~]{0,255}$/.test(text)),
     help: 'path at which a web service must respond with 2xx, at its start and from then on',
     restarts: true,
@@ -100,7 +94,6 @@ export const service = {
   },
   startTimeoutS: {
     name: 'start-timeout',
-    since: 6,
     type: seconds(1, 600),
     default: 60,
     help: 'time that a web service has for its first response, or a function (by default 10) to start, in seconds or with a unit',
@@ -108,7 +101,6 @@ export const service = {
   },
   tcpPorts: {
     name: 'tcp',
-    since: 8,
     type: tcpPorts,
     help: "give this port of a service a private address for the app's other services",
     note: 'See [Private ports](../topics/databases.md). In YAML, it is a list.',
@@ -116,7 +108,6 @@ export const service = {
   },
   diskMb: {
     name: 'disk',
-    since: 6,
     type: mebibytes(1, 2 ** 20),
     default: 256,
     help: 'size limit of what an instance of a web service writes, in MiB or with a unit',
@@ -125,7 +116,6 @@ export const service = {
   },
   args: {
     name: 'args',
-    since: 10,
     type: argumentList,
     help: "replace the image's CMD with exactly these arguments",
     note: 'In YAML, it is the list `args`.',
@@ -135,7 +125,6 @@ export const service = {
   },
   entrypointArgs: {
     name: 'entrypoint-args',
-    since: 10,
     type: argumentList,
     help: "replace the image's ENTRYPOINT with exactly these words, and drop its CMD",
     note: 'In YAML, it is the list `entrypoint_args`.',
@@ -145,7 +134,6 @@ export const service = {
   },
   user: {
     name: 'user',
-    since: 10,
     type: string('user', 'a user or user:group, by name or number', text =>
       /^[\w.$-]{1,64}(:[\w.$-]{1,64})?$/.test(text),
     ),
@@ -156,7 +144,6 @@ export const service = {
   },
   workingDir: {
     name: 'working-dir',
-    since: 10,
     type: string('path', 'an absolute path', text => /^\/\P{Cc}{0,255}$/u.test(text)),
     defaultText: "the image's",
     help: "directory in which a service's containers start",
@@ -165,7 +152,6 @@ export const service = {
   },
   stopSignal: {
     name: 'stop-signal',
-    since: 10,
     type: string('signal', 'the name of a signal, such as SIGQUIT', text =>
       /^SIG(HUP|INT|QUIT|ABRT|KILL|USR[12]|TERM|WINCH|PWR)$/.test(text),
     ),
@@ -176,7 +162,6 @@ export const service = {
   },
   hostName: {
     name: 'container-hostname',
-    since: 11,
     type: string('name', 'up to 64 letters, digits, _, . and -', text =>
       /^\w[\w.-]{0,63}$/.test(text),
     ),
@@ -187,7 +172,6 @@ export const service = {
   },
   pidsLimit: {
     name: 'pids-limit',
-    since: 11,
     type: integer(1, pidsLimitMax),
     defaultText: '1024, or 4096 for a web service',
     note: 'See [Limits](../topics/isolation.md#processes-and-threads).',
@@ -197,7 +181,6 @@ export const service = {
   },
   ulimits: {
     name: 'ulimits',
-    since: 11,
     type: ulimitList,
     note: 'See [Containers](../topics/containers.md#processes-and-ulimits). In YAML, it is a list.',
     help: "resource limit of a service's container, up to the node's maximum",
@@ -206,7 +189,6 @@ export const service = {
   },
   hasTerminal: {
     name: 'tty',
-    since: 11,
     type: boolean,
     default: false,
     help: "give a service's container a terminal",
@@ -215,7 +197,6 @@ export const service = {
   },
   keepsStdinOpen: {
     name: 'stdin-open',
-    since: 11,
     type: boolean,
     default: false,
     help: "keep the standard input of a service's container open",
@@ -224,7 +205,6 @@ export const service = {
   },
   unsetVariables: {
     name: 'unset-variables',
-    since: 11,
     type: argumentList,
     note: 'In YAML, it is the list `unset_variables`.',
     isAnnotationOnly: true,
@@ -234,7 +214,6 @@ export const service = {
   },
   setsPort: {
     name: 'port-variable',
-    since: 10,
     type: boolean,
     default: true,
     help: "set PORT in a service's container",
@@ -243,7 +222,6 @@ export const service = {
   },
   limitsMemory: {
     name: 'limit-memory',
-    since: 10,
     type: boolean,
     default: true,
     help: "hold a service's containers to --memory",
@@ -252,7 +230,6 @@ export const service = {
   },
   tmpfs: {
     name: 'tmpfs',
-    since: 10,
     type: mountTargets,
     help: "mount an empty directory in memory at this path of a service's containers",
     note: 'In YAML, it is a list.',
@@ -291,7 +268,6 @@ export const service = {
   },
   files: {
     name: 'files',
-    since: 10,
     type: bundleHash,
     defaultText: 'set by fnd deploy',
     help: "mount the files of this bundle in a service's containers",
@@ -302,7 +278,6 @@ export const service = {
   },
   fileModes: {
     name: 'file-modes',
-    since: 11,
     type: fileModeMap,
     help: 'modes and owners of mounted files and secret files',
     note: 'In YAML, it is the map `file_modes`. See [Containers](../topics/containers.md#modes-and-owners).',
@@ -312,7 +287,6 @@ export const service = {
   },
   imageVolumes: {
     name: 'image-volumes',
-    since: 10,
     type: imageVolumeMap,
     defaultText: 'set by fnd deploy',
     help: 'for --keep-image-volumes: each VOLUME of the image, with false if files are mounted there',
@@ -321,7 +295,6 @@ export const service = {
   },
   secretFiles: {
     name: 'secret-files',
-    since: 10,
     type: secretFileMap,
     help: "give these secrets to a service's containers as files instead of variables",
     note: 'In YAML, it is the map `secret_files`.',
@@ -331,7 +304,6 @@ export const service = {
   },
   opensAnyPort: {
     name: 'any-port',
-    since: 10,
     type: boolean,
     default: false,
     help: "let the app's other services reach every TCP port of this one by its name",
@@ -341,7 +313,6 @@ export const service = {
   },
   aliases: {
     name: 'aliases',
-    since: 10,
     type: hostAliases,
     help: 'further name by which the app reaches this service',
     note: 'In YAML, it is a list.',
@@ -350,7 +321,6 @@ export const service = {
   },
   instanceCount: {
     name: 'instances',
-    since: 10,
     type: integer(1, 100),
     default: 1,
     help: 'with --any-port, how many instances run in the cluster',
@@ -360,7 +330,6 @@ export const service = {
   },
   healthCommand: {
     name: 'health-command',
-    since: 10,
     type: argumentList,
     help: "command that must succeed in a service's container, at its start and from then on",
     note: 'In YAML, `health_command` is a list, or a line for a shell. See [Health checks](../topics/services.md#a-health-command).',
@@ -370,7 +339,6 @@ export const service = {
   },
   healthIntervalS: {
     name: 'health-interval',
-    since: 10,
     type: seconds(1, 86_400),
     default: 30,
     help: 'time between two health checks, in seconds or with a unit; a health path has 5 s unless this is set',
@@ -379,7 +347,6 @@ export const service = {
   },
   healthTimeoutS: {
     name: 'health-timeout',
-    since: 10,
     type: seconds(1, 3600),
     default: 30,
     help: 'time limit of a health check, in seconds or with a unit; a health path has 10 s unless this is set',
@@ -388,7 +355,6 @@ export const service = {
   },
   healthRetries: {
     name: 'health-retries',
-    since: 10,
     type: integer(1, 1000),
     default: 3,
     help: 'failed health checks in a row after which an instance is replaced',
@@ -397,7 +363,6 @@ export const service = {
   },
   dependsOn: {
     name: 'depends-on',
-    since: 10,
     type: serviceNames,
     help: 'start after this service of the app, and stop before it',
     note: 'See [Order](../topics/services.md#order). In YAML, it is a list.',
@@ -406,7 +371,6 @@ export const service = {
   },
   ignoresHealthOf: {
     name: 'ignore-health-of',
-    since: 11,
     type: serviceNames,
     help: 'wait only briefly for the health of this service in depends-on',
     note: 'See [Order](../topics/services.md#order). In YAML, it is a list.',
@@ -415,7 +379,6 @@ export const service = {
   },
   restart: {
     name: 'restart',
-    since: 11,
     type: oneOf('policy', ['always', 'on-failure']),
     default: 'always',
     help: 'with --any-port, on-failure lets a service finish by exiting with 0',
@@ -425,7 +388,6 @@ export const service = {
   },
   updateOrder: {
     name: 'update-order',
-    since: 11,
     type: oneOf('order', ['start-first', 'stop-first']),
     default: 'start-first',
     help: "with stop-first, a service's old instances exit before its new ones start",
@@ -435,7 +397,6 @@ export const service = {
   },
   runsOnce: {
     name: 'run-once',
-    since: 10,
     type: boolean,
     default: false,
     help: 'run the service to its end at each deploy, instead of keeping it running',

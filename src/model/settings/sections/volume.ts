@@ -36,7 +36,6 @@ export const volume = {
   paths: {
     name: 'volumes',
     flag: 'volume',
-    since: 7,
     type: volumePaths,
     help: 'keep the files in this directory, which is relative to the project or absolute',
     note: 'See [Volumes](../topics/volumes.md). In YAML, it is a list.',
@@ -44,7 +43,6 @@ export const volume = {
   },
   namedMounts: {
     name: 'named-volumes',
-    since: 10,
     type: namedMounts,
     help: 'mount a volume of the app, which other services can mount too',
     note: 'See [Volumes](../topics/volumes.md#named-and-shared-volumes). In YAML, it is a list.',
@@ -53,7 +51,6 @@ export const volume = {
   },
   mountOptions: {
     name: 'volume-options',
-    since: 11,
     type: volumeOptionsMap,
     help: "mount a part of a named volume, or apply the project's files to it",
     note: 'In YAML, it is the map `volume_options`. See [Volumes](../topics/volumes.md#a-volume-with-the-projects-files).',
@@ -63,7 +60,6 @@ export const volume = {
   },
   subfolders: {
     name: 'volume-subfolders',
-    since: 12,
     type: subfolderMap,
     help: 'folders that are created in named volumes if they are missing',
     note: 'In YAML, it is the map `volume_subfolders`. See [Compose](../topics/compose.md#subfolders-of-a-mount).',
@@ -73,7 +69,6 @@ export const volume = {
   },
   keepsImageVolumes: {
     name: 'keep-image-volumes',
-    since: 10,
     type: boolean,
     default: false,
     help: 'keep each VOLUME of the image at which nothing else is mounted',
@@ -82,7 +77,6 @@ export const volume = {
   },
   layout: {
     name: 'volume-layout',
-    since: 10,
     type: volumeLayout,
     defaultText: 'set by the server',
     help: "where a service's named volumes are stored",
@@ -91,7 +85,6 @@ export const volume = {
   },
   sizeMb: {
     name: 'volume-size',
-    since: 7,
     type: mebibytes(1, volumeMbMax),
     default: 10_240,
     help: 'size limit of all --volume directories together, in MiB or with a unit',
@@ -100,7 +93,6 @@ export const volume = {
   },
   failsOver: {
     name: 'volume-failover',
-    since: 7,
     type: boolean,
     default: false,
     help: "if the volume's node is lost, go on from the last snapshot without asking",
@@ -110,7 +102,6 @@ export const volume = {
   },
   snapshotEvery: {
     name: 'snapshot-every',
-    since: 11,
     type: snapshotTimes,
     defaultText: 'a minute, or an hour in a replica group',
     help: 'time between periodic snapshots of the volume, or a cron expression in UTC',

@@ -29,7 +29,7 @@ export interface LongInput {
   readonly batchId: number
   readonly isWatching: boolean
   readonly nowMs: number
-  /** The limit of its trial, which depends on the cluster's command version. */
+  /** The limit of its trial. */
   readonly removedMembers: number
   readonly limits: ExecutionLimits
   readonly sliceBytes: number
@@ -86,7 +86,7 @@ function computeOutput(input: LongInput, ports: LongPorts, engines: ScriptEngine
   Object.assign(rows.counters, space.counters)
   const request = readRequest(new Reader(input.request))
   const work = { ...workLimitsOf(request), removedMembers, onWork: draft.countWork }
-  const facts = { appId, rows, nowMs, limits, work, mayPageStrings: true }
+  const facts = { appId, rows, nowMs, limits, work }
   const context = new RequestContext(facts, draft, ports)
   const outcome = explainFullDisk(executeWithinQuota(input, request, context, engines), context)
   const { publications, changedKeys, isTimeLogged } = context

@@ -73,7 +73,6 @@ export class AppliedRows implements Rows, ExecutionContext {
   readonly counters: KeyCounters = { id: '', hits: 0, misses: 0, expired: 0, writes: 0 }
   readonly rows: Rows = this
   readonly work = smallWork
-  readonly mayPageStrings = false
   nowMs = 0
   readonly put = leaveToExecutor
   readonly delete = leaveToExecutor

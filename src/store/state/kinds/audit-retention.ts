@@ -64,6 +64,7 @@ export class Retainer {
 
   /** Once this is true it stays true, because the version of a cluster never goes down. */
   get isPerActor(): boolean {
+    // The version is compared only for the replay of old entries.
     this.#isPerActor ||= clusterVersionOf(this.#tx) >= perActorSince
     return this.#isPerActor
   }

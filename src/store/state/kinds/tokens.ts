@@ -40,7 +40,6 @@ export interface StoredToken extends Token {
 // These constants decide what applying a command does: changing them needs a new command version.
 const since = 6
 const tokensMax = 1000
-export const tokenHostsSince = 7
 
 const tables = `
 CREATE TABLE IF NOT EXISTS tokens (

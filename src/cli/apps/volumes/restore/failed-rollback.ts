@@ -15,10 +15,7 @@ export async function finishFailedRollback(
 ): Promise<void> {
   const { client, terminal } = session
   const owner = { app_id: app.id }
-  const response = await client.open('GET /fnd/v1/apps/:app_id/deploys', owner)
-  // An older server records no deploys, and so cannot have rolled one back.
-  if (response.status === 404) return
-  const records = (await client.read(response)).items
+  const records = (await client.request('GET /fnd/v1/apps/:app_id/deploys', owner)).items
   const { items } = await client.request('GET /fnd/v1/apps/:app_id/rollouts', owner)
   for (const { fn, fn_id } of items.filter(one => one.state === 'failed')) {
     if (!isRolledBackFor(fn, records, targets)) continue

@@ -96,12 +96,8 @@ async function requireRecord(
   app: WireApp,
   number: number,
 ): Promise<WireDeployRecord> {
-  const response = await client.open('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id })
-  if (response.status === 404)
-    throw new CliError('failed', `the fnd at ${client.url} records no deploys`, {
-      hint: 'upgrade it',
-    })
-  const found = (await client.read(response)).items.find(one => one.number === number)
+  const { items } = await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id })
+  const found = items.find(one => one.number === number)
   if (found !== undefined) return found
   // Without the slash, the name would mean a service that has it too.
   const hint = `list the kept ones with: fnd versions ${shellWord(`${app.name}/`)}`
