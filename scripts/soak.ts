@@ -25,7 +25,15 @@ const randomTests = {
     'test/properties.test.ts',
   ],
   models: [
+    'test/cluster/members/autopilot-model.test.ts',
+    'test/exec/pool/fairness.test.ts',
+    'test/offsite/retention.test.ts',
+    'test/redis/commands/removals.test.ts',
+    'test/rollout/sim.test.ts',
+    'test/store/log/journal.test.ts',
+    'test/store/queue/crash.test.ts',
     'test/store/state/apply-model.test.ts',
+    'test/store/state/transition.test.ts',
     'test/store/state/versions.test.ts',
     'test/system/long/balancer-model.test.ts',
     'test/system/long/log-model.test.ts',
@@ -36,6 +44,7 @@ const randomTests = {
   ],
   admin: [
     'test/cluster-e2e/admin-model.test.ts',
+    'test/deploy/rules.test.ts',
     'test/system/long/fuzz-api.test.ts',
     'test/system/cluster/uptime.test.ts',
   ],

@@ -158,7 +158,8 @@ test('every way to a state gives the same refusal or warnings', async () => {
     [{ config: { A: '1', ...faults }, volume: 'data.db', memory: 200 }],
     [{ config: { A: '1' }, volume: 'data', memory: 300 }],
   ]
-  await fc.assert(holds, { ...seeded(3), examples, endOnFailure: true })
+  // Only the soak has rounds for random states beyond these.
+  await fc.assert(holds, { ...seeded(examples.length), examples, endOnFailure: true })
 })
 
 test('a reference is checked in any config or secret, and when its port goes away', async () => {

@@ -134,7 +134,7 @@ test('over months, every kept hour, day and week gives the state of its start', 
       expect(model.findFault()).toBeUndefined()
     }
   })
-  await fc.assert(property, seeded(20))
+  await fc.assert(property, seeded(8))
 }, 120_000)
 
 test('data that stood for three weeks outlasts a busy month after the mistake', () => {

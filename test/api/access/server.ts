@@ -94,8 +94,8 @@ export function clientOf(url: string, root: string) {
     ok,
     token: async (name: string, role: string, app?: string): Promise<string> =>
       (await ok('POST /fnd/v1/tokens', { name, role, app })).token,
-    audit: async (query = ''): Promise<WireAuditRecord[]> =>
-      (await ok(`GET /fnd/v1/audit?per_page=100&${query}`)).items,
+    audit: async (query = '', count = 100): Promise<WireAuditRecord[]> =>
+      (await ok(`GET /fnd/v1/audit?per_page=${count}&${query}`)).items,
   }
 }
 

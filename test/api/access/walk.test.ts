@@ -124,7 +124,7 @@ test.each(samples.map(sample => [sample[0], sample] as const))('%s', async (line
       const refusal = refusalOf(sample, caller, app)
       const isChange = isWrite && refusal === undefined && need !== 'invoke'
       if (isChange) await prepare(line, app)
-      const [before] = isChange ? await server.audit(`actor=${caller.name}`) : []
+      const [before] = isChange ? await server.audit(`actor=${caller.name}`, 1) : []
       const { status, text } = await send(sample, tokens.get(caller.name) ?? '', app)
       const who = `${caller.name} in ${app}: ${status} ${text.slice(0, 300)}`
       if (refusal === undefined) expect([401, 403, 500], who).not.toContain(status)
@@ -141,7 +141,7 @@ test.each(samples.map(sample => [sample[0], sample] as const))('%s', async (line
           who,
         ).toEqual([])
       if (!isChange) continue
-      const records = await server.audit(`actor=${caller.name}`)
+      const records = await server.audit(`actor=${caller.name}`, 10)
       const added = records.filter(one => one.id > (before?.id ?? 0) && one.action !== 'refused')
       expect(added.length > 0, who).toBe(!unrecorded.includes(line))
       expect(JSON.stringify(added)).not.toContain('SECRET')

@@ -265,6 +265,6 @@ test('random histories keep a quorum and converge', async () => {
       if (!rows.some(row => view.confState.voters.includes(row.id))) return
       checkConverged(settleView({ ...view, rows }, check).view)
     }),
-    seeded(3000),
+    seeded(1000),
   )
 })

@@ -1,8 +1,10 @@
 /** What `fnd rollback` and `--rollback-on-failure` do after a deploy has failed. */
-import { afterAll, expect, test } from 'bun:test'
+import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { openServer } from '../../api/access/server.ts'
 import type { Files } from '../base-workspace.ts'
 import { InProcessWorkspace } from '../in-process-workspace.ts'
+
+setDefaultTimeout(120_000)
 
 const fnd = await openServer()
 afterAll(() => fnd.close())
@@ -22,7 +24,7 @@ async function deployedTwice(line = 'deploy') {
   const deploy = line.replace('APP', app)
   for (const number of [1, 2]) {
     user.write({ 'pay.ts': release(number) })
-    await user.ok(deploy)
+    await user.ok(`${deploy} --no-check`)
   }
   return {
     app,
@@ -33,7 +35,11 @@ async function deployedTwice(line = 'deploy') {
       return user.fails(deploy + flags)
     },
     serves: async () => (await fetch(`${fnd.url}/t/${app}/pay`)).text(),
-    [Symbol.dispose]: () => user[Symbol.dispose](),
+    // A broken service would go on restarting during the later tests.
+    async [Symbol.asyncDispose]() {
+      await user.ok(`apps rm ${app} --recursive --yes`)
+      user[Symbol.dispose]()
+    },
   }
 }
 
@@ -55,7 +61,7 @@ for (const [what, line, files] of earlyFailures)
   test.each(['', '/pay'])(
     `after a failure in ${what}, only the second rollback%s goes back`,
     async fn => {
-      using shop = await deployedTwice(line)
+      await using shop = await deployedTwice(line)
       await shop.fail(files(shop.app))
       expect(await shop.user.ok(`rollback ${shop.app}${fn}`)).toContain('has left nothing to undo')
       expect(await shop.serves()).toBe('release 2')
@@ -68,7 +74,7 @@ test.each([
   ['a refused key', 'services: {web: {image: a, pid: host}}'],
   ['invalid YAML', 'services: {web: "open'],
 ])('a Compose file with %s counts as an attempt', async (_, text) => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   shop.user.write({ 'stack/compose.yaml': `name: ${shop.app}\n${text}` })
   await shop.user.fails('deploy stack/compose.yaml')
   await shop.user.ok(`rollback ${shop.app}`)
@@ -76,7 +82,7 @@ test.each([
 })
 
 test('many failures need one rollback, and push out no good deploy', async () => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   shop.user.write({ 'pay.ts': release(3) })
   await shop.user.ok('deploy')
   for (let left = 11; left > 0; left--) await shop.fail(unstartable)
@@ -88,7 +94,7 @@ test('many failures need one rollback, and push out no good deploy', async () =>
 })
 
 test.each([2, 3])('a good deploy of release %d ends the attempt before it', async number => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   await shop.fail(unstartable)
   await shop.fail(unpackable)
   shop.user.write({ 'pay.ts': release(number) })
@@ -98,19 +104,19 @@ test.each([2, 3])('a good deploy of release %d ends the attempt before it', asyn
 })
 
 test('a deploy of a client that reports no attempts ends the attempt before it', async () => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   await shop.fail(unpackable)
   await fnd.ok('POST /fnd/v1/projects', { name: shop.app, config: { A: '1' }, functions: [] })
   expect(await shop.user.ok(`rollback ${shop.app}`)).toContain('rolled back deploy 3')
 })
 
 test('fnd diff is no attempt, and an explicit version is not held back by one', async () => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   await shop.fail(unpackable)
   await shop.user.ok(`rollback ${shop.app}/pay v1`)
   expect(await shop.serves()).toBe('release 1')
 
-  using other = await deployedTwice()
+  await using other = await deployedTwice()
   other.user.write(unpackable)
   await other.user.fails('diff')
   await other.user.ok(`rollback ${other.app}`)
@@ -118,7 +124,7 @@ test('fnd diff is no attempt, and an explicit version is not held back by one', 
 })
 
 test('the failure of one function does not hold back the rollback of another', async () => {
-  using shop = await deployedTwice('deploy pay.ts --app APP')
+  await using shop = await deployedTwice('deploy pay.ts --app APP')
   shop.user.write({ 'mail.ts': unpackable['pay.ts'] })
   await shop.user.fails(`deploy mail.ts --app ${shop.app}`)
   await shop.user.ok(`rollback ${shop.app}/pay`)
@@ -134,7 +140,7 @@ test('a failed first deploy creates no app', async () => {
 })
 
 test('a token that may only read records no attempt, and one for the app does', async () => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   shop.user.write(unpackable)
   for (const [role, next] of [
     ['read', 2],
@@ -175,7 +181,7 @@ async function deployedStack() {
 }
 
 test('--rollback-on-failure undoes its own changes, and no rollback follows it back', async () => {
-  using shop = await deployedStack()
+  await using shop = await deployedStack()
   const output = await shop.fail(stack(shop.app, 4, true), ' --rollback-on-failure')
   expect(output).toMatch(
     /^1 .*rolled back deploy 4 of shop.*\nerror: .*\nhint: this deploy has been/s,
@@ -186,26 +192,26 @@ test('--rollback-on-failure undoes its own changes, and no rollback follows it b
   expect(await shop.serves()).toBe('release 3')
   expect(await shop.fail(unpackable, ' --rollback-on-failure')).toContain('nothing to roll back')
   expect(await shop.serves()).toBe('release 3')
-}, 60_000)
+})
 
 test('--rollback-on-failure leaves an earlier failed deploy to fnd rollback', async () => {
-  using shop = await deployedStack()
+  await using shop = await deployedStack()
   await shop.fail(stack(shop.app, 4, true))
   await shop.fail(stack(shop.app, 5, true), ' --rollback-on-failure')
   expect(await shop.serves()).toBe('release 4')
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
-}, 60_000)
+})
 
 test('a failed deploy and its unchanged repeat are undone together', async () => {
-  using shop = await deployedStack()
+  await using shop = await deployedStack()
   for (const _ of [1, 2]) await shop.fail(stack(shop.app, 4, true))
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
-}, 60_000)
+})
 
 test('a failed deploy and its fix are undone together, without what was set between', async () => {
-  using shop = await deployedStack()
+  await using shop = await deployedStack()
   await shop.fail(stack(shop.app, 4, true, 'config: { A: "4" }\n'))
   await shop.user.run(`config set ${shop.app} HAND=1`)
   const fixed = stack(shop.app, 4, false, 'config: { A: "4", B: "5" }\n')
@@ -216,19 +222,19 @@ test('a failed deploy and its fix are undone together, without what was set betw
   expect((await fnd.ok(`GET /v2/apps?name=${shop.app}`)).items[0].config).toEqual({ HAND: '1' })
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 2')
-}, 60_000)
+})
 
 test('a failure, its unchanged repeat and its fix are undone together', async () => {
-  using shop = await deployedStack()
+  await using shop = await deployedStack()
   for (const _ of [1, 2]) await shop.fail(stack(shop.app, 4, true))
   shop.user.write(stack(shop.app, 4))
   await shop.user.ok('deploy')
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
-}, 60_000)
+})
 
 test('the deploys of a stopped service do not count as failed', async () => {
-  using shop = await deployedStack()
+  await using shop = await deployedStack()
   await shop.user.ok(`stop ${shop.app}/web`)
   for (const number of [4, 5, 6]) {
     shop.user.write(stack(shop.app, number))
@@ -236,10 +242,10 @@ test('the deploys of a stopped service do not count as failed', async () => {
   }
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 5')
-}, 60_000)
+})
 
 test("another app's failure does not make a good deploy a failed one", async () => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   const filesOf = (dir: string, app: string, code: string) => ({
     [`apps/${dir}/app.yaml`]: projectOf(app),
     [`apps/${dir}/pay.ts`]: code,
@@ -251,10 +257,10 @@ test("another app's failure does not make a good deploy a failed one", async () 
   await shop.fail(unstartable)
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 4')
-}, 60_000)
+})
 
 test('the rollback of a deploy alone leaves a version that was chosen meanwhile', async () => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   shop.user.write({ 'pay.ts': release(3) })
   await shop.user.ok('deploy')
   await shop.user.ok(`rollback ${shop.app}/pay v1`)
@@ -268,7 +274,7 @@ test('--rollback-on-failure leaves what a first deploy has stored', async () => 
   const output = await user.fails('deploy --rollback-on-failure')
   expect(output).toMatch(/^1 .*warning: the first deploy of first has nothing to go back to/s)
   expect(await (await fetch(`${fnd.url}/t/first/pay`)).text()).toBe('release 1')
-}, 60_000)
+})
 
 test.each([
   [' --rollback-on-failure', 'rolled back deploy 1 of', 'release 3'],
@@ -276,34 +282,33 @@ test.each([
 ])(
   'the first deploy after a restore is not taken for that of a new app:%s',
   async (flag, text, served) => {
-    using shop = await deployedStack()
+    await using shop = await deployedStack()
     await shop.user.ok(`backup ${shop.user.dir}/saved.tar`)
     await shop.user.ok(`restore ${shop.user.dir}/saved.tar --app ${shop.app} --yes`)
     expect(await shop.fail(stack(shop.app, 4, true), flag)).toContain(text)
     expect(await shop.serves()).toBe(served)
   },
-  60_000,
 )
 
 test('a deploy warns of a required secret that an unchanged function lacks', async () => {
-  using shop = await deployedTwice()
+  await using shop = await deployedTwice()
   shop.user.write({ 'app.yaml': projectOf(shop.app, required) })
   const { code, stderr } = await shop.user.run('deploy')
   expect([code, stderr]).toEqual([0, expect.stringContaining('warning: pay needs KEY')])
 })
 
 test('a failure is undone with its fix, although one service went back between', async () => {
-  using shop = await deployedStack()
+  await using shop = await deployedStack()
   await shop.fail(stack(shop.app, 4, true))
   await shop.user.ok(`rollback ${shop.app}/web`)
   shop.user.write(stack(shop.app, 4))
   await shop.user.ok('deploy')
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
-}, 60_000)
+})
 
 test('a rollback does not bring back a version that the user gave up after a failure', async () => {
-  using shop = await deployedStack()
+  await using shop = await deployedStack()
   const web = async () => (await fetch(`${fnd.url}/t/${shop.app}/web/`)).text()
   shop.user.write(stack(shop.app, 4))
   await shop.user.ok('deploy')
@@ -314,4 +319,4 @@ test('a rollback does not bring back a version that the user gave up after a fai
   await shop.user.ok('deploy')
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await web()).toBe('web 3')
-}, 60_000)
+})

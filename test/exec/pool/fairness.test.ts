@@ -3,7 +3,7 @@ import { expect, test } from 'bun:test'
 import * as fc from 'fast-check'
 import { idleGraceMs, lifetimeFloorMs } from '../../../src/exec/pool/fairness.ts'
 import { type Demand, Pool, type PoolLimits, sweepMs } from '../../../src/exec/pool/pool.ts'
-import { seed as commitSeed } from '../../seed.ts'
+import { seed as commitSeed, seeded } from '../../seed.ts'
 import { hello, limits } from './harness.ts'
 
 interface Call {
@@ -297,6 +297,6 @@ test.each([1, commitSeed])(
       expect(node.calls.filter(({ outcome }) => outcome !== 'done')).toEqual([])
       expect(node.pool.stats()).toMatchObject({ memoryMbUsed: 0, waiting: 0 })
     })
-    await fc.assert(property, { seed, numRuns: 40 })
+    await fc.assert(property, { ...seeded(12), seed })
   },
 )

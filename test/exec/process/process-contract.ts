@@ -3,10 +3,9 @@ import { afterAll } from 'bun:test'
 import { testDriver } from '../../contract/driver.ts'
 import { TestDataDir } from './process-driver.ts'
 
-export function testProcessDriver(levelMax: 'namespaces' | 'process'): void {
+export function testProcessDriver(levelMax: 'namespaces' | 'process', spares: number): void {
   const testDir = new TestDataDir()
   afterAll(() => testDir.remove())
-  for (const spares of ['0', '2']) {
     testDriver({
       name: `process, ${levelMax}, ${spares} spares`,
       image: testDir.fixture('contract-fn.js'),
@@ -17,10 +16,9 @@ export function testProcessDriver(levelMax: 'namespaces' | 'process'): void {
           output,
           levelMax,
           env: {
-            FND_SPARE_WORKERS: spares,
+            FND_SPARE_WORKERS: String(spares),
             FND_HOT_START_TIMEOUT_MSECS: String(startTimeoutMs),
           },
         }),
     })
-  }
 }

@@ -1,6 +1,6 @@
 /** Damaged rows in the real files of one node: found, refused, and dropped by a recovery. */
 import { Database } from 'bun:sqlite'
-import { afterEach, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, afterEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { cpSync, existsSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { inspectData, recoverData } from '../../../src/backup/offline.ts'
@@ -34,7 +34,7 @@ async function putRedisRows(store: Store, rows: readonly [string, string | undef
   await store.group.propose(toBuffer(encodeRedisEntry({ type: 'pass', ...pass })))
 }
 
-async function fill(dataDir: string): Promise<void> {
+async function writeRows(dataDir: string): Promise<void> {
   await using store = await openQueueing(dataDir)
   const { state, queue } = store
   await state.proposeLocally({ type: 'app.create', app: anApp('a', { config: { A: 'APP-1' } }) })
@@ -65,6 +65,14 @@ async function fill(dataDir: string): Promise<void> {
   ])
 }
 
+const sample = temporaryDir()
+await writeRows(sample.path)
+afterAll(() => sample[Symbol.dispose]())
+
+function fill(dataDir: string): void {
+  cpSync(sample.path, dataDir, { recursive: true })
+}
+
 async function namesOfDamage(store: Store): Promise<string[]> {
   return ((await store.scrubber.run('comparison'))?.damage ?? []).map(({ name }) => name)
 }
@@ -87,7 +95,7 @@ test('no command leaves a row without its checksum', async () => {
 
 test('the hash depends on the rows at the check, and not on which are on disk', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   await using store = await openQueueing(dir.path)
   const hash = async () => (await store.scrubber.run('comparison'))?.hash
   const hashes = [await hash()]
@@ -122,7 +130,7 @@ test('the hash depends on the rows at the check, and not on which are on disk', 
 
 test('damaged and lost rows of the state are refused, until a recovery drops them', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   flip(dir.path, 'state.db', 'CONFIG-f')
   runSql(
     dir.path,
@@ -156,7 +164,7 @@ test('damaged and lost rows of the state are refused, until a recovery drops the
 
 test('a row that is damaged while the node runs reaches no reader and no route', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   await using store = await openQueueing(dir.path)
   const { state, quarantine, routes } = store
   store.machine.settle()
@@ -175,7 +183,7 @@ test('a row that is damaged while the node runs reaches no reader and no route',
 
 test('a node does not start with a damaged row that it cannot do without', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   runSql(dir.path, 'UPDATE meta SET next_node_id = 9')
   await expect(openQueueing(dir.path)).rejects.toThrow(/table meta in state.db.*fnd restore/)
   await expect(recoverData(dir.path)).rejects.toThrow(/table meta in state.db.*fnd restore/)
@@ -183,7 +191,7 @@ test('a node does not start with a damaged row that it cannot do without', async
 
 test('rows that a release without checksums has changed are not damaged', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   runSql(dir.path, "UPDATE row_sums SET sum = sum - 1 WHERE tbl = ''; UPDATE fns SET timeout_s = 1")
   await using store = await openQueueing(dir.path)
   expect([await namesOfDamage(store), store.state.fn('f')?.timeoutS]).toEqual([[], 1])
@@ -191,7 +199,7 @@ test('rows that a release without checksums has changed are not damaged', async 
 
 test('a damaged call is refused, and a recovery rebuilds the indexes without it', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   flip(dir.path, 'queue.mdb', 'body of one')
   flip(dir.path, 'queue.mdb', 'answer to done')
   {
@@ -246,7 +254,7 @@ test("a recovery rebuilds the visitors' share without a damaged call", async () 
 
 test('a damaged Redis key neither vanishes nor hides another', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   const path = join(dir.path, 'store/redis.mdb')
   const good = readFileSync(path)
   for (let at = 100; at < 2000; at += 47) {
@@ -282,7 +290,7 @@ test('a damaged Redis key neither vanishes nor hides another', async () => {
 
 test('the scrub finds damaged Redis rows, which a recovery drops, and lost pages', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   flip(dir.path, 'redis.mdb', 'value-7.')
   flip(dir.path, 'redis.mdb', 'long-value')
   flip(dir.path, 'redis.mdb', redisKey(20))
@@ -327,7 +335,7 @@ async function contentsOf(dataDir: string) {
 
 test('a recovery rebuilds damaged pages from the log while that is whole', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   wipePages(dir.path, 'redis.mdb', 'value-1000.')
   wipePages(dir.path, 'queue.mdb', 'body of one')
   await expect(openQueueing(dir.path)).rejects.toThrow(/queue.mdb is damaged \(.*?\)\. To go on/)
@@ -340,7 +348,7 @@ test('a recovery rebuilds damaged pages from the log while that is whole', async
 test('a recovery names the loss of pages or of a file, and keeps the rest', async () => {
   using dir = temporaryDir()
   const [good, copy] = [join(dir.path, 'good'), join(dir.path, 'copy')]
-  await fill(good)
+  fill(good)
   await recoverData(good)
   {
     // With this entry in the log, a replay makes an emptied file look used.
@@ -379,7 +387,7 @@ test('a recovery names the loss of pages or of a file, and keeps the rest', asyn
 
 test('after an unfinished start, all pages of a large file are checked', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   {
     await using store = await openQueueing(dir.path)
     const row = (at: number): [string, string] => [redisKey(at), `wide-${at}.`.padEnd(1000)]
@@ -400,7 +408,7 @@ test('after an unfinished start, all pages of a large file are checked', async (
 
 test('a recovery names every row that it drops, however many', async () => {
   using dir = temporaryDir()
-  await fill(dir.path)
+  fill(dir.path)
   // The values 19, 190 to 199, and 1900 to 1999.
   flip(dir.path, 'redis.mdb', 'value-19')
   flip(dir.path, 'state.db', 'CONFIG-f')

@@ -59,7 +59,7 @@ async function writeAndKill(dir: string, forMs: number): Promise<number> {
 describe('a log that is killed', () => {
   test('at any moment keeps all acknowledged entries', async () => {
     using dir = temporaryDir()
-    const moments = await fc.sample(fc.integer({ min: 0, max: 200 }), { ...seeded(), numRuns: 12 })
+    const moments = await fc.sample(fc.integer({ min: 0, max: 200 }), seeded(4))
     let last = 0
     // A slow disk needs more rounds to write as much.
     for (let round = 0; round < moments.length || last <= 200; round++) {

@@ -10,7 +10,7 @@ const keeper = join(import.meta.dir, '../fixtures/keeper.ts')
 
 test('kill -9 loses no acknowledged call or result', async () => {
   using dir = temporaryDir()
-  const moments = await fc.sample(fc.integer({ min: 0, max: 500 }), { ...seeded(), numRuns: 8 })
+  const moments = await fc.sample(fc.integer({ min: 0, max: 500 }), seeded(4))
   const kept: string[] = []
   const ended = new Set<string>()
   for (const [round, forMs] of moments.entries()) {

@@ -469,7 +469,7 @@ test('apply agrees with the model, with the changes it reports, and with a repla
         db[Symbol.dispose]()
       },
     ),
-    seeded(80),
+    seeded(25),
   )
 })
 

@@ -80,5 +80,5 @@ test('the predicted state is the one that applying the command leaves', async ()
       expect(predicted).toEqual(summaryOf(now?.before))
     }
   })
-  await fc.assert(holds, seeded(40))
+  await fc.assert(holds, seeded(15))
 })

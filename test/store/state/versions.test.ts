@@ -44,7 +44,7 @@ test('versions keep their code, stay bounded, and share all calls', async () => 
       expect(all.length).toBeLessThanOrEqual(versionsKept + 3)
     }
   })
-  await fc.assert(holds, seeded(100))
+  await fc.assert(holds, seeded(25))
 })
 
 test('a rollback leaves schedules and keys as they are now', () => {

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { seed as commitSeed } from '../../seed.ts'
 import { runSeed } from '../../sim/run-seed.ts'
 import { controlSeeds, fileSeeds, queueSeeds, redisSeeds, type SimResult } from '../../sim/sim.ts'
+import { allCommands } from '../../store/sample.ts'
 import { runSteps, storyMs } from '../story.ts'
 
 // Unlike most test files, this one runs long enough to repay early compilation.
@@ -204,12 +205,29 @@ test('the seeds of this commit pass', () => {
   }
 }, 600_000)
 
-test('volumes keep their invariants with fixed seeds and with those of this commit', () => {
+test('the control plane keeps its invariants with every kind of command, and replays', () => {
   const runFrom = (first: number): SimResult[] =>
     Array.from({ length: controlSeedCount }, (_, at) => run(controlSeeds + first + at))
   const fixed = runFrom(1)
-  for (const event of ['control: volume moved', 'control: volume failed over'])
-    expect(fixed.filter(({ counts }) => counts.has(event)).length, event).toBeGreaterThan(1)
+  const seedsWith = (event: string) =>
+    fixed.filter(({ counts }) => counts.has(`control: ${event}`)).length
+  for (const event of ['volume moved', 'volume failed over'])
+    expect(seedsWith(event), event).toBeGreaterThan(1)
+  // No cluster has the version that `cluster.note` needs.
+  const types = allCommands.map(({ type }) => type).filter(type => type !== 'cluster.note')
+  const required = [
+    ...types.map(type => `committed ${type}`),
+    'error outcome-unknown',
+    'error upgrade-pending',
+    'outcome secrets-key-replaced',
+    'change of members, allowed',
+    'worker placed',
+  ]
+  const missing = (): string[] => required.filter(event => seedsWith(event) === 0)
+  // Any change to a timer changes which seeds reach the rare events.
+  while (fixed.length < 24 && missing().length > 0) fixed.push(run(controlSeeds + fixed.length + 1))
+  expect(missing()).toEqual([])
+  expect(fixed[0]?.traceHash).toBe(run(controlSeeds + 1).traceHash)
   runFrom(commitSeed)
 }, 600_000)
 
