@@ -27,6 +27,7 @@ const randomTests = {
   models: [
     'test/cluster/members/autopilot-model.test.ts',
     'test/exec/pool/fairness.test.ts',
+    'test/offsite/bucket.test.ts',
     'test/offsite/retention.test.ts',
     'test/redis/commands/removals.test.ts',
     'test/rollout/sim.test.ts',
@@ -41,6 +42,7 @@ const randomTests = {
     'test/system/long/queue-model.test.ts',
     'test/system/long/scale-model.test.ts',
     'test/system/long/store-crash.test.ts',
+    'test/volumes/changes.test.ts',
   ],
   admin: [
     'test/cluster-e2e/admin-model.test.ts',

@@ -5,7 +5,7 @@ import type { Counts, Step } from './testing/job.ts'
 import { budgets, unbatchedFiles } from './testing/plan.ts'
 import { buildBinary, exitWithCounts, runSteps } from './testing/runner.ts'
 import { batchesOf, type Slots } from './testing/schedule.ts'
-import { findTestFiles, type TestFiles } from './testing/test-files.ts'
+import { findTestFiles, loadsApi, type TestFiles } from './testing/test-files.ts'
 import { batchJob, fileJob, systemJobs } from './testing/test-jobs.ts'
 import { recordTime, timeOf } from './testing/times.ts'
 
@@ -38,7 +38,8 @@ function stepsOf(files: TestFiles): Step[] {
   if (flags.binary) return [binary]
   const single = files.source.filter(file => flags.record || unbatchedFiles.includes(file))
   const others = files.source.filter(file => !single.includes(file))
-  const batches = [...single.map(file => [file]), ...batchesOf(others, timeOf)]
+  const groups = [...Map.groupBy(others, loadsApi).values()]
+  const batches = [...single.map(file => [file]), ...groups.flatMap(one => batchesOf(one, timeOf))]
   return [
     { name: 'source tests', jobs: batches.map(batch => batchJob(batch, options)) },
     { name: 'smoke test', jobs: files.smoke.map(file => fileJob(file, options)) },

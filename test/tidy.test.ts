@@ -11,6 +11,7 @@ import { Glob } from 'bun'
 import { coreFiles, coreHelpers } from './pure-cores.ts'
 
 const root = join(import.meta.dir, '..')
+const fileTexts = new Map<string, string>()
 
 /** A folder of src may import only from itself and from those above it in ARCHITECTURE.md. */
 const folderTables = textOf('ARCHITECTURE.md').split(/^## Folders$|^### Outside `src`$/m)[1] ?? ''
@@ -102,7 +103,7 @@ const sources = filesOf('src/**/*.{ts,tsx}').filter(path => !path.endsWith('.d.t
 const programs = [...sources, ...filesOf('test/**/*.ts', 'bench/**/*.ts', 'scripts/**', '*.ts')]
 
 function textOf(path: string): string {
-  return readFileSync(join(root, path), 'utf8')
+  return fileTexts.getOrInsertComputed(path, () => readFileSync(join(root, path), 'utf8'))
 }
 
 /** Returns the code without comments and types, so that words in comments do not match. */

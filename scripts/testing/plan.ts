@@ -33,6 +33,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'shared/cases',
   ],
   'api/deploy-records': [
+    'long/failed-deploys',
     'test/deploy/',
     'operator/short-run',
     'compose/rollback',
@@ -84,6 +85,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   'cli/apps/volumes': ['windows/client'],
   'cli/deploy/build': ['node/prebuilt-addons'],
   'cli/deploy': [
+    'long/failed-deploys',
     'operator/short-run',
     'docker/builds',
     'docker/deploy-image',

@@ -55,7 +55,8 @@ export function nextJob(
   return waiting.find(job => canRunTogether([...running, job]))
 }
 
-const batchSeconds = 20
+/** A process needs two seconds of CPU time to load a whole node, so there are few of them. */
+const batchSeconds = 90
 
 /** Groups neighbouring files, which load much the same modules. A long file stays alone. */
 export function batchesOf(files: readonly string[], timeOf: (file: string) => Time): string[][] {

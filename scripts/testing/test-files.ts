@@ -7,6 +7,7 @@ import { root } from './command.ts'
 
 /** Tests get the path of the compiled binary only from these modules. */
 const binaryModules = ['test/e2e/fnd.ts', 'test/cli/run-cli.ts']
+const apiModules = ['test/api/responses.ts', 'test/cli/in-process.ts']
 
 /** Each file is in exactly one list. */
 export interface TestFiles {
@@ -55,6 +56,11 @@ function kindOf(path: string): keyof TestFiles {
   if (path.startsWith('test/smoke/')) return 'smoke'
   const { modules } = inputsOf(path)
   return binaryModules.some(module => modules.includes(module)) ? 'binary' : 'source'
+}
+
+/** Such a test loads most of `src`, which it had better share with others that do. */
+export function loadsApi(path: string): boolean {
+  return inputsOf(path).modules.some(module => apiModules.includes(module))
 }
 
 /** Without words, every name matches. */

@@ -1,13 +1,7 @@
-import { afterAll, expect, test } from 'bun:test'
-import { openServer } from '../api/access/server.ts'
-import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
+import { expect, test } from 'bun:test'
+import { openWorkspace } from '../deploy/in-process-workspace.ts'
 
-const fnd = await openServer()
-const user = new InProcessWorkspace(fnd, { 'f.ts': 'export default () => 1' })
-afterAll(async () => {
-  await fnd.close()
-  user[Symbol.dispose]()
-})
+const { fnd, work: user } = await openWorkspace({ 'f.ts': 'export default () => 1' })
 
 const deploy = (flags: string) => user.ok(`deploy f.ts --no-check ${flags}`)
 await deploy('--app shop --name web --host shop.example --redirect-www')

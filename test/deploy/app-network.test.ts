@@ -1,17 +1,9 @@
 /** How an app's network settings are written, shown and kept. */
-import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
-import { Workspace } from './workspace.ts'
+import { expect, test } from 'bun:test'
+import { openWorkspace } from './in-process-workspace.ts'
 
-setDefaultTimeout(120_000)
-
-const fnd = await Fnd.start()
-const user = new Workspace(fnd, {
+const { fnd, work: user } = await openWorkspace({
   'id.ts': 'const id = crypto.randomUUID()\nexport default () => id',
-})
-afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
-  user[Symbol.dispose]()
 })
 
 async function settingsOf(app: string): Promise<unknown[]> {
@@ -21,13 +13,13 @@ async function settingsOf(app: string): Promise<unknown[]> {
 
 test('the settings of a new app do not count towards the limit of annotations', async () => {
   const annotations = Object.fromEntries(Array.from({ length: 100 }, (_, at) => [`k${at}`, 1]))
-  const full = await fnd.api('POST', '/v2/apps', { name: 'full', annotations })
+  const full = await fnd.ok('POST /v2/apps', { name: 'full', annotations })
   expect(full.annotations).toEqual({
     ...annotations,
     'fnd.io/isolated': true,
     'fnd.io/allow-host': 'all',
   })
-  await fnd.api('PUT', `/v2/apps/${full.id}`, { annotations: { k0: '', other: 1 } })
+  await fnd.ok(`PUT /v2/apps/${full.id}`, { annotations: { k0: '', other: 1 } })
 })
 
 test('a new project is isolated, also after --prune', async () => {
@@ -57,7 +49,7 @@ test('flags change the settings without a restart or a version', async () => {
 test('invalid or misplaced settings are refused', async () => {
   expect(await user.fails('apps create bad --allow-from shop/web')).toContain('app names')
   for (const body of [{ annotations: { 'fnd.io/allow-from': 'a' } }, { isolated: true }])
-    expect((await fnd.request('POST', '/v2/apps', { name: 'bad', ...body })).status).toBe(400)
+    expect((await fnd.send(fnd.root, 'POST /v2/apps', { name: 'bad', ...body })).status).toBe(400)
   user.write({ 'bad/app.yaml': 'name: bad\nfunctions: { id: { code: ../id.ts, isolated: true } }' })
   expect(await user.fails('deploy bad')).toContain('at the top of app.yaml')
 })

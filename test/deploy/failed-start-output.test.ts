@@ -1,22 +1,14 @@
 /** The output of a start that fails before anything is stored. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, test } from 'bun:test'
 import { until } from '../until.ts'
-import { Workspace } from './workspace.ts'
+import { openWorkspace } from './in-process-workspace.ts'
 
-const node = new Fnd()
-const work = new Workspace(node, {
+const { work } = await openWorkspace({
   'shop/Procfile': 'web: sh start.sh',
   'shop/start.sh': `echo the cause
 for n in $(seq $FRAMES); do echo "frame $n of a backtrace that goes on and on"; done
 echo the end
 exit 1`,
-})
-
-beforeAll(() => node.start())
-afterAll(async () => {
-  await node[Symbol.asyncDispose]()
-  work[Symbol.dispose]()
 })
 
 async function deploy(name: string, frames: number): Promise<{ shown: string; logged: string }> {

@@ -1,4 +1,6 @@
+import { afterAll } from 'bun:test'
 import { join } from 'node:path'
+import { openServer } from '../api/access/server.ts'
 import { type InProcessOptions, runInProcess } from '../cli/in-process.ts'
 import { BaseWorkspace, type Files } from './base-workspace.ts'
 
@@ -18,4 +20,15 @@ export class InProcessWorkspace extends BaseWorkspace<InProcessOptions> {
     const { exitCode: code, ...output } = await runInProcess(line.split(' '), all)
     return { ...output, code }
   }
+}
+
+/** Opens a whole node and a directory with these files, until the file's last test has run. */
+export async function openWorkspace(files: Files = {}, env: Record<string, string> = {}) {
+  const fnd = await openServer(env)
+  const work = new InProcessWorkspace(fnd, files)
+  afterAll(async () => {
+    await fnd.close()
+    work[Symbol.dispose]()
+  })
+  return { fnd, work }
 }

@@ -1,33 +1,27 @@
 /** What is accepted takes effect or is warned of, and a refusal names its cause. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { readConfig } from '../../src/config/config.ts'
 import { callsMax } from '../../src/store/queue/entry.ts'
-import { Fnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
-import { respondsWith, Workspace } from './workspace.ts'
+import { openWorkspace } from './in-process-workspace.ts'
 
-const fnd = new Fnd({ FND_MAX_REQUEST_HEADER_SIZE: '48KiB', FND_SPARE_WORKERS: '0' })
-let work: Workspace
-let job: { url: string; invoke_url: string }
+const respondsWith = (word: string) => `export default () => '${word} ' + process.env.K`
+const get = async (url: string, init?: RequestInit) => (await fetch(url, init)).text()
 
-beforeAll(async () => {
-  await fnd.start()
-  work = new Workspace(fnd, { 'job.ts': respondsWith('one', 'K') })
-  job = await work.json('deploy job.ts --no-check --config K=old')
-})
-afterAll(async () => {
-  work[Symbol.dispose]()
-  await fnd[Symbol.asyncDispose]()
-})
+const { fnd, work } = await openWorkspace(
+  { 'job.ts': respondsWith('one') },
+  { FND_MAX_REQUEST_HEADER_SIZE: '48KiB' },
+)
+const job = await work.json('deploy job.ts --no-check --config K=old')
 
 test('config that is set during a canary reaches its instances', async () => {
   await work.ok('deploy job.ts --name split --no-check --config K=old')
-  work.write({ 'split.ts': respondsWith('two', 'K') })
+  work.write({ 'split.ts': respondsWith('two') })
   const { staged } = await work.json('deploy split.ts --name split --no-check --traffic 20%')
-  expect(await work.get(staged.url)).toBe('two old')
+  expect(await get(staged.url)).toBe('two old')
   const { stderr } = await work.run('config set default/split K=new')
   expect(stderr).toBe('this applies to v2 (20% of the calls) too\n')
-  expect(await work.get(staged.url)).toBe('two new')
+  expect(await get(staged.url)).toBe('two new')
 })
 
 test('unsetting a variable that only the canary has names that version', async () => {
@@ -42,8 +36,8 @@ test('headers up to a raised limit reach functions and web services', async () =
   work.write({ 'site/server.js': server, 'site/package.json': JSON.stringify(start) })
   const site = await work.json('deploy site --no-check')
   const init = { headers: { cookie: 'c'.repeat(48_000) } }
-  expect(await work.get(job.url, init)).toBe('one old')
-  expect(await work.get(site.url, init)).toBe('site')
+  expect(await get(job.url, init)).toBe('one old')
+  expect(await get(site.url, init)).toBe('site')
 })
 
 test('an update warns of a missing destination, an idle setting and a repeated flag', async () => {
@@ -120,7 +114,7 @@ test.each([
 
 test("fnd's own API names the true limits", async () => {
   const post = async (url: string, body: string) => {
-    const headers = { authorization: `Bearer ${fnd.token}` }
+    const headers = { authorization: `Bearer ${fnd.root}` }
     return (await fetch(url, { method: 'POST', headers, body })).text()
   }
   const deploy = JSON.stringify({ app: 'a', name: 'f', image: 'i', memory: 9000 })
@@ -130,8 +124,12 @@ test("fnd's own API names the true limits", async () => {
 })
 
 test("fnd's own API names a field of the wrong type", async () => {
-  const response = await fnd.request('POST', '/fnd/v1/deploys', { app: 3, name: 'f', image: 'i' })
-  expect(await response.json()).toMatchObject({ message: 'Invalid JSON: app must be a string' })
+  const response = await fnd.send(fnd.root, 'POST /fnd/v1/deploys', {
+    app: 3,
+    name: 'f',
+    image: 'i',
+  })
+  expect(response.body).toMatchObject({ message: 'Invalid JSON: app must be a string' })
 })
 
 test('a bare Redis port is told its loopback address', () => {

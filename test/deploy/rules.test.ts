@@ -1,25 +1,19 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: config refers to ports in this form
 /** The rules judge the state that a change leaves, by whichever way it is reached. */
-import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import * as fc from 'fast-check'
 import { inFieldWords } from '../../src/cli/project/field-words.ts'
-import { openServer } from '../api/access/server.ts'
 import { seeded } from '../seed.ts'
-import { InProcessWorkspace } from './in-process-workspace.ts'
+import { openWorkspace } from './in-process-workspace.ts'
 
 setDefaultTimeout(240_000)
 
-const fnd = await openServer()
-const user = new InProcessWorkspace(fnd, {
+const { fnd, work: user } = await openWorkspace({
   'web.ts': "export default () => 'one'",
   'two.ts': "export default () => 'two'",
   'db/Procfile': 'web: node db.js',
   'db/db.js': `require('net').createServer().listen(5432)
     require('http').createServer((_, response) => response.end()).listen(process.env.PORT)`,
-})
-afterAll(async () => {
-  await fnd.close()
-  user[Symbol.dispose]()
 })
 
 async function appIdOf(name: string): Promise<string> {

@@ -1,11 +1,10 @@
 /** The API calls everything a function, but a person who runs a database reads "service". */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
-import { respondsWith, Workspace } from './workspace.ts'
+import { afterAll, expect, test } from 'bun:test'
+import { openServer } from '../api/access/server.ts'
+import { InProcessWorkspace } from './in-process-workspace.ts'
 
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = await openServer()
+afterAll(() => fnd.close())
 
 const database = {
   'db/Procfile': 'web: node db.js',
@@ -56,7 +55,7 @@ const everyday: readonly (readonly [string, string, number?])[] = [
 
 test('the everyday commands never call a database a function', async () => {
   const files = project('shop', 'db: { code: db, tcp: [5432], volumes: [data] }')
-  using work = new Workspace(fnd, { ...database, ...files })
+  using work = new InProcessWorkspace(fnd, { ...database, ...files })
   for (const [line, part, exitCode = 0] of everyday) {
     const { stdout, stderr, code } = await work.run(line)
     const text = stdout + stderr
@@ -68,7 +67,11 @@ test('the everyday commands never call a database a function', async () => {
 
 test('a mixed app names each kind, and its JSON keeps the names of the API', async () => {
   const files = project('mixed', 'db: { code: db, tcp: [5432] }, job: { code: job.ts }')
-  using work = new Workspace(fnd, { ...database, ...files, 'job.ts': respondsWith('done') })
+  using work = new InProcessWorkspace(fnd, {
+    ...database,
+    ...files,
+    'job.ts': 'export default () => 1',
+  })
   expect((await work.json('deploy')).changes).toContainEqual({
     action: 'create',
     kind: 'function',
@@ -81,7 +84,7 @@ test('a mixed app names each kind, and its JSON keeps the names of the API', asy
 }, 60_000)
 
 test('--tcp on a single file is told of both the directory and the start command', async () => {
-  using work = new Workspace(fnd, database)
+  using work = new InProcessWorkspace(fnd, database)
   for (const flags of ['--tcp 5432', '--tcp 5432 --start db.js'])
     expect(await work.fails(`deploy db/db.js ${flags}`)).toMatch(/directory.*--start 'node /)
 }, 60_000)

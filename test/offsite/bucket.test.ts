@@ -30,7 +30,7 @@ test('interrupted runs and late deletions damage no point, and leave nothing beh
     const sizes = (await bucket.list('objects/')).values()
     expect(sizes.reduce((sum, bytes) => sum + bytes)).toBe(storedBytes)
   })
-  await fc.assert(property, seeded(5))
+  await fc.assert(property, seeded(2))
 }, 60_000)
 
 test('an object under the name of another is detected', async () => {

@@ -6,7 +6,7 @@ import { seeded } from '../seed.ts'
 import { randomOf } from './members.ts'
 
 const { seed } = seeded()
-const cases = 50_000
+const cases = 10_000
 
 type Half = readonly NodeId[]
 

@@ -169,7 +169,7 @@ test(
   'snapshots equal the files under random changes',
   async () => {
     await run(`seed ${seed}, random 300`)
-    for (let round = 0; round < 20 * rounds; round++) {
+    for (let round = 0; round < 10 * rounds; round++) {
       const isBusy = round % 2 === 1
       if (round % 4 === 0) await Bun.sleep(150)
       await run(isBusy ? 'churn' : '')

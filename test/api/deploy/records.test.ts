@@ -1,5 +1,5 @@
 import { Database } from 'bun:sqlite'
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { salvageState } from '../../../src/store/damage/salvage-state.ts'
 import { SecretBox } from '../../../src/store/secrets.ts'
@@ -7,16 +7,11 @@ import { ownerOfSecret } from '../../../src/store/state/kinds/secrets.ts'
 import { imagesSql } from '../../../src/store/state/references.ts'
 import type { WireFn, WireTrigger } from '../../../src/wire/objects.ts'
 import type { WireDeployRecord } from '../../../src/wire/versions.ts'
-import { InProcessWorkspace } from '../../deploy/in-process-workspace.ts'
+import { openWorkspace } from '../../deploy/in-process-workspace.ts'
 import { until } from '../../until.ts'
-import { openServer, tarOf } from '../access/server.ts'
+import { tarOf } from '../access/server.ts'
 
-const fnd = await openServer()
-const user = new InProcessWorkspace(fnd)
-afterAll(async () => {
-  user[Symbol.dispose]()
-  await fnd.close()
-})
+const { fnd, work: user } = await openWorkspace()
 
 /** Waits until the node has committed its last change to the file. */
 async function select<Row>(sql: string, ...values: string[]): Promise<Row[]> {

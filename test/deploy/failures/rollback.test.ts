@@ -3,45 +3,20 @@ import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { openServer } from '../../api/access/server.ts'
 import type { Files } from '../base-workspace.ts'
 import { InProcessWorkspace } from '../in-process-workspace.ts'
+import {
+  deployedStack,
+  deployedTwice,
+  projectOf,
+  release,
+  stack,
+  unpackable,
+  unstartable,
+} from './shop.ts'
 
 setDefaultTimeout(120_000)
 
 const fnd = await openServer()
 afterAll(() => fnd.close())
-
-const release = (number: number) => `export default () => 'release ${number}'`
-const unpackable = { 'pay.ts': `import './missing.ts'\n${release(3)}` }
-const unstartable = { 'pay.ts': `throw new Error('broken')\n${release(3)}` }
-const projectOf = (name: string, more = '') =>
-  `name: ${name}\nfunctions:\n  pay:\n    code: pay.ts\n${more}`
-
-let count = 0
-
-/** An app with the good releases 1 and 2. In `line`, APP stands for its name. */
-async function deployedTwice(line = 'deploy') {
-  const app = `shop${++count}`
-  const user = new InProcessWorkspace(fnd, { 'app.yaml': projectOf(app) })
-  const deploy = line.replace('APP', app)
-  for (const number of [1, 2]) {
-    user.write({ 'pay.ts': release(number) })
-    await user.ok(`${deploy} --no-check`)
-  }
-  return {
-    app,
-    user,
-    deploy,
-    fail(files: Files, flags = '') {
-      user.write(files)
-      return user.fails(deploy + flags)
-    },
-    serves: async () => (await fetch(`${fnd.url}/t/${app}/pay`)).text(),
-    // A broken service would go on restarting during the later tests.
-    async [Symbol.asyncDispose]() {
-      await user.ok(`apps rm ${app} --recursive --yes`)
-      user[Symbol.dispose]()
-    },
-  }
-}
 
 const required = '    expects: { config: [{ name: KEY, required: true }] }\n'
 const earlyFailures: [string, string, (app: string) => Files][] = [
@@ -57,24 +32,29 @@ const earlyFailures: [string, string, (app: string) => Files][] = [
   ['a trial start', 'deploy', () => unstartable],
 ]
 
-for (const [what, line, files] of earlyFailures)
-  test.each(['', '/pay'])(
-    `after a failure in ${what}, only the second rollback%s goes back`,
-    async fn => {
-      await using shop = await deployedTwice(line)
-      await shop.fail(files(shop.app))
-      expect(await shop.user.ok(`rollback ${shop.app}${fn}`)).toContain('has left nothing to undo')
-      expect(await shop.serves()).toBe('release 2')
-      await shop.user.ok(`rollback ${shop.app}${fn}`)
-      expect(await shop.serves()).toBe('release 1')
-    },
-  )
+test.each(earlyFailures)('a failure in %s holds back one rollback', async (_, line, files) => {
+  await using shop = await deployedTwice(fnd, line)
+  for (const target of [`${shop.app}/pay`, shop.app]) {
+    await shop.fail(files(shop.app))
+    expect(await shop.user.ok(`rollback ${target}`)).toContain('has left nothing to undo')
+    expect(await shop.serves()).toBe('release 2')
+  }
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await shop.serves()).toBe('release 1')
+})
+
+test('after a failure, the second rollback of a function goes back', async () => {
+  await using shop = await deployedTwice(fnd)
+  await shop.fail(unstartable)
+  for (const _ of [1, 2]) await shop.user.ok(`rollback ${shop.app}/pay`)
+  expect(await shop.serves()).toBe('release 1')
+})
 
 test.each([
   ['a refused key', 'services: {web: {image: a, pid: host}}'],
   ['invalid YAML', 'services: {web: "open'],
 ])('a Compose file with %s counts as an attempt', async (_, text) => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   shop.user.write({ 'stack/compose.yaml': `name: ${shop.app}\n${text}` })
   await shop.user.fails('deploy stack/compose.yaml')
   await shop.user.ok(`rollback ${shop.app}`)
@@ -82,7 +62,7 @@ test.each([
 })
 
 test('many failures need one rollback, and push out no good deploy', async () => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   shop.user.write({ 'pay.ts': release(3) })
   await shop.user.ok('deploy')
   for (let left = 11; left > 0; left--) await shop.fail(unstartable)
@@ -94,7 +74,7 @@ test('many failures need one rollback, and push out no good deploy', async () =>
 })
 
 test.each([2, 3])('a good deploy of release %d ends the attempt before it', async number => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   await shop.fail(unstartable)
   await shop.fail(unpackable)
   shop.user.write({ 'pay.ts': release(number) })
@@ -104,19 +84,19 @@ test.each([2, 3])('a good deploy of release %d ends the attempt before it', asyn
 })
 
 test('a deploy of a client that reports no attempts ends the attempt before it', async () => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   await shop.fail(unpackable)
   await fnd.ok('POST /fnd/v1/projects', { name: shop.app, config: { A: '1' }, functions: [] })
   expect(await shop.user.ok(`rollback ${shop.app}`)).toContain('rolled back deploy 3')
 })
 
 test('fnd diff is no attempt, and an explicit version is not held back by one', async () => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   await shop.fail(unpackable)
   await shop.user.ok(`rollback ${shop.app}/pay v1`)
   expect(await shop.serves()).toBe('release 1')
 
-  await using other = await deployedTwice()
+  await using other = await deployedTwice(fnd)
   other.user.write(unpackable)
   await other.user.fails('diff')
   await other.user.ok(`rollback ${other.app}`)
@@ -124,7 +104,7 @@ test('fnd diff is no attempt, and an explicit version is not held back by one', 
 })
 
 test('the failure of one function does not hold back the rollback of another', async () => {
-  await using shop = await deployedTwice('deploy pay.ts --app APP')
+  await using shop = await deployedTwice(fnd, 'deploy pay.ts --app APP')
   shop.user.write({ 'mail.ts': unpackable['pay.ts'] })
   await shop.user.fails(`deploy mail.ts --app ${shop.app}`)
   await shop.user.ok(`rollback ${shop.app}/pay`)
@@ -140,7 +120,7 @@ test('a failed first deploy creates no app', async () => {
 })
 
 test('a token that may only read records no attempt, and one for the app does', async () => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   shop.user.write(unpackable)
   for (const [role, next] of [
     ['read', 2],
@@ -162,26 +142,8 @@ test.each(['--no-wait', '--watch'])('--rollback-on-failure refuses %s', async fl
   expect(output).toStartWith(`2 error: --rollback-on-failure cannot be combined with ${flag}`)
 })
 
-/** A service with a volume has no trial start, so its deploy is stored before it fails. */
-function stack(app: string, number: number, isBroken = false, more = ''): Files {
-  const web = '  web:\n    code: web\n    start: node server.js\n    volumes: [data]\n'
-  const server = `require('http').createServer((_, res) => res.end('web ${number}')).listen(process.env.PORT)`
-  return {
-    'app.yaml': `${projectOf(app)}services:\n${web}${more}`,
-    'pay.ts': release(number),
-    'web/server.js': isBroken ? `process.exit(1) // ${number}` : server,
-  }
-}
-
-async function deployedStack() {
-  const shop = await deployedTwice()
-  shop.user.write(stack(shop.app, 3))
-  await shop.user.ok('deploy')
-  return shop
-}
-
 test('--rollback-on-failure undoes its own changes, and no rollback follows it back', async () => {
-  await using shop = await deployedStack()
+  await using shop = await deployedStack(fnd)
   const output = await shop.fail(stack(shop.app, 4, true), ' --rollback-on-failure')
   expect(output).toMatch(
     /^1 .*rolled back deploy 4 of shop.*\nerror: .*\nhint: this deploy has been/s,
@@ -194,58 +156,15 @@ test('--rollback-on-failure undoes its own changes, and no rollback follows it b
   expect(await shop.serves()).toBe('release 3')
 })
 
-test('--rollback-on-failure leaves an earlier failed deploy to fnd rollback', async () => {
-  await using shop = await deployedStack()
-  await shop.fail(stack(shop.app, 4, true))
-  await shop.fail(stack(shop.app, 5, true), ' --rollback-on-failure')
-  expect(await shop.serves()).toBe('release 4')
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 3')
-})
-
 test('a failed deploy and its unchanged repeat are undone together', async () => {
-  await using shop = await deployedStack()
+  await using shop = await deployedStack(fnd)
   for (const _ of [1, 2]) await shop.fail(stack(shop.app, 4, true))
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
-})
-
-test('a failed deploy and its fix are undone together, without what was set between', async () => {
-  await using shop = await deployedStack()
-  await shop.fail(stack(shop.app, 4, true, 'config: { A: "4" }\n'))
-  await shop.user.run(`config set ${shop.app} HAND=1`)
-  const fixed = stack(shop.app, 4, false, 'config: { A: "4", B: "5" }\n')
-  shop.user.write(fixed)
-  await shop.user.ok('deploy')
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 3')
-  expect((await fnd.ok(`GET /v2/apps?name=${shop.app}`)).items[0].config).toEqual({ HAND: '1' })
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 2')
-})
-
-test('a failure, its unchanged repeat and its fix are undone together', async () => {
-  await using shop = await deployedStack()
-  for (const _ of [1, 2]) await shop.fail(stack(shop.app, 4, true))
-  shop.user.write(stack(shop.app, 4))
-  await shop.user.ok('deploy')
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 3')
-})
-
-test('the deploys of a stopped service do not count as failed', async () => {
-  await using shop = await deployedStack()
-  await shop.user.ok(`stop ${shop.app}/web`)
-  for (const number of [4, 5, 6]) {
-    shop.user.write(stack(shop.app, number))
-    await shop.user.ok('deploy')
-  }
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 5')
 })
 
 test("another app's failure does not make a good deploy a failed one", async () => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   const filesOf = (dir: string, app: string, code: string) => ({
     [`apps/${dir}/app.yaml`]: projectOf(app),
     [`apps/${dir}/pay.ts`]: code,
@@ -260,7 +179,7 @@ test("another app's failure does not make a good deploy a failed one", async () 
 })
 
 test('the rollback of a deploy alone leaves a version that was chosen meanwhile', async () => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   shop.user.write({ 'pay.ts': release(3) })
   await shop.user.ok('deploy')
   await shop.user.ok(`rollback ${shop.app}/pay v1`)
@@ -276,47 +195,9 @@ test('--rollback-on-failure leaves what a first deploy has stored', async () => 
   expect(await (await fetch(`${fnd.url}/t/first/pay`)).text()).toBe('release 1')
 })
 
-test.each([
-  [' --rollback-on-failure', 'rolled back deploy 1 of', 'release 3'],
-  ['', 'to undo all that this deploy has stored', 'release 4'],
-])(
-  'the first deploy after a restore is not taken for that of a new app:%s',
-  async (flag, text, served) => {
-    await using shop = await deployedStack()
-    await shop.user.ok(`backup ${shop.user.dir}/saved.tar`)
-    await shop.user.ok(`restore ${shop.user.dir}/saved.tar --app ${shop.app} --yes`)
-    expect(await shop.fail(stack(shop.app, 4, true), flag)).toContain(text)
-    expect(await shop.serves()).toBe(served)
-  },
-)
-
 test('a deploy warns of a required secret that an unchanged function lacks', async () => {
-  await using shop = await deployedTwice()
+  await using shop = await deployedTwice(fnd)
   shop.user.write({ 'app.yaml': projectOf(shop.app, required) })
   const { code, stderr } = await shop.user.run('deploy')
   expect([code, stderr]).toEqual([0, expect.stringContaining('warning: pay needs KEY')])
-})
-
-test('a failure is undone with its fix, although one service went back between', async () => {
-  await using shop = await deployedStack()
-  await shop.fail(stack(shop.app, 4, true))
-  await shop.user.ok(`rollback ${shop.app}/web`)
-  shop.user.write(stack(shop.app, 4))
-  await shop.user.ok('deploy')
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 3')
-})
-
-test('a rollback does not bring back a version that the user gave up after a failure', async () => {
-  await using shop = await deployedStack()
-  const web = async () => (await fetch(`${fnd.url}/t/${shop.app}/web/`)).text()
-  shop.user.write(stack(shop.app, 4))
-  await shop.user.ok('deploy')
-  await shop.fail(stack(shop.app, 5, true))
-  for (const _ of [1, 2]) await shop.user.ok(`rollback ${shop.app}/web`)
-  expect(await web()).toBe('web 3')
-  shop.user.write(stack(shop.app, 6))
-  await shop.user.ok('deploy')
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await web()).toBe('web 3')
 })

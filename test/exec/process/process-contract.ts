@@ -6,19 +6,19 @@ import { TestDataDir } from './process-driver.ts'
 export function testProcessDriver(levelMax: 'namespaces' | 'process', spares: number): void {
   const testDir = new TestDataDir()
   afterAll(() => testDir.remove())
-    testDriver({
-      name: `process, ${levelMax}, ${spares} spares`,
-      image: testDir.fixture('contract-fn.js'),
-      missingImage: 'bundle:sha256-missing',
-      memoryMb: 128,
-      open: ({ output, startTimeoutMs }) =>
-        testDir.open({
-          output,
-          levelMax,
-          env: {
-            FND_SPARE_WORKERS: String(spares),
-            FND_HOT_START_TIMEOUT_MSECS: String(startTimeoutMs),
-          },
-        }),
-    })
+  testDriver({
+    name: `process, ${levelMax}, ${spares} spares`,
+    image: testDir.fixture('contract-fn.js'),
+    missingImage: 'bundle:sha256-missing',
+    memoryMb: 128,
+    open: ({ output, startTimeoutMs }) =>
+      testDir.open({
+        output,
+        levelMax,
+        env: {
+          FND_SPARE_WORKERS: String(spares),
+          FND_HOT_START_TIMEOUT_MSECS: String(startTimeoutMs),
+        },
+      }),
+  })
 }
