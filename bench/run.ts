@@ -5,7 +5,7 @@ import { benchmarks } from './names.ts'
 const [name, ...flags] = process.argv.slice(2)
 const usage = [
   'Usage: npm run bench -- NAME [FLAGS]\n',
-  ...Object.entries(benchmarks).map(([name, subject]) => `  ${name.padEnd(12)}${subject}`),
+  ...Object.entries(benchmarks).map(([name, subject]) => `  ${name.padEnd(14)}${subject}`),
   '\nbench/README.md has the flags of each benchmark, and the programs that it needs.',
 ].join('\n')
 

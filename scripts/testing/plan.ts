@@ -179,7 +179,6 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   rollout: ['rollouts', 'system/groups/', 'faults/deploys'],
   runtime: [
     'test/e2e/',
-    'deploy/runtimes',
     'system/on-node/',
     'upgrade/same-calls',
     'shared/zoo',
@@ -266,4 +265,20 @@ export const ownNetworkFiles = new RegExp(
 export const unbatchedFiles: readonly string[] = [
   'test/exec/process/hostile.test.ts',
   'test/lb/load-reporter.test.ts',
+]
+
+/**
+ * These need no binary, but each costs over five seconds of CPU time. They run with the binary
+ * tests, and so in CI when their folder has changed.
+ */
+export const costlyFiles: readonly string[] = [
+  'test/deploy/service-wording.test.ts',
+  'test/exec/docker/formats-hot.test.ts',
+  'test/exec/process/process.test.ts',
+  'test/logs/runtime-gaps.test.ts',
+  'test/offsite/state.test.ts',
+  'test/raft/chaos.test.ts',
+  'test/redis/commands/removals.test.ts',
+  'test/redis/replication/long.test.ts',
+  'test/redis/server/sharing.test.ts',
 ]

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { Glob } from 'bun'
 import type { Inputs } from './changes.ts'
 import { root } from './command.ts'
+import { costlyFiles } from './plan.ts'
 
 /** Tests get the path of the compiled binary only from these modules. */
 const binaryModules = ['test/e2e/fnd.ts', 'test/cli/run-cli.ts']
@@ -15,7 +16,7 @@ export interface TestFiles {
   readonly source: readonly string[]
   /** The few tests of the binary that `npm test` runs. */
   readonly smoke: readonly string[]
-  /** These start the binary, as any user. */
+  /** These start the binary or are costly, and run as any user. */
   readonly binary: readonly string[]
   /** These need root or system packages, or take long. */
   readonly system: readonly string[]
@@ -54,6 +55,7 @@ function scan(path: string): { imports: string[]; pages: string[] } {
 function kindOf(path: string): keyof TestFiles {
   if (path.startsWith('test/system/')) return 'system'
   if (path.startsWith('test/smoke/')) return 'smoke'
+  if (costlyFiles.includes(path)) return 'binary'
   const { modules } = inputsOf(path)
   return binaryModules.some(module => modules.includes(module)) ? 'binary' : 'source'
 }

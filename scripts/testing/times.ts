@@ -9,8 +9,11 @@ const header = `# The CPU time and the duration of each job, in seconds, during 
 # The option --record of npm test and .ci/run updates the rows of what they ran.
 `
 
-/** A new file needs no row: a wrong guess only makes a run a little longer. */
-const guess: Time = { cpuSeconds: 3, seconds: 6 }
+/** A new file needs no row. CI's budget rests on these times, so a slow test gets their average. */
+function guessOf(name: string): Time {
+  const isSlow = /^(test\/system|shared)\//.test(name)
+  return isSlow ? { cpuSeconds: 25, seconds: 90 } : { cpuSeconds: 3, seconds: 6 }
+}
 
 function readTimes(): Map<string, Time> {
   const rows = readFileSync(path, 'utf8').matchAll(/^ *([\d.]+) +([\d.]+) +(.+)$/gm)
@@ -25,7 +28,7 @@ function readTimes(): Map<string, Time> {
 const times = readTimes()
 
 export function timeOf(name: string): Time {
-  return times.get(name) ?? guess
+  return times.get(name) ?? guessOf(name)
 }
 
 function isDeletedFile(name: string): boolean {

@@ -83,7 +83,7 @@ test('any series of changes is restored row for row', async () => {
 }, 120_000)
 
 test.each([
-  [12_000, 1000],
+  [25_000, 1000],
   [3000, 4000],
 ])(
   'ten new keys among %d of %d bytes upload under a tenth, every time',

@@ -46,7 +46,7 @@ test('the tables have a row for each folder of src, and only real paths and test
   const top = readdirSync(join(root, 'src')).filter(name => !name.includes('.'))
   expect(top.filter(folder => !(folder in plan.testsOfFolder))).toEqual([])
   const folders = Object.keys(plan.testsOfFolder).map(folder => `src/${folder}`)
-  const paths = [...folders, ...Object.keys(plan.testsOfPath)]
+  const paths = [...folders, ...Object.keys(plan.testsOfPath), ...plan.costlyFiles]
   expect(paths.filter(path => !existsSync(join(root, path)))).toEqual([])
   const words = [plan.testsOfFolder, plan.testsOfPath].flatMap(Object.values).flat()
   expect(words.filter(word => !all.some(name => name.includes(word)))).toEqual([])
@@ -57,7 +57,7 @@ test.each([
   ['src/tls/new.ts', 'test/tls/https.test.ts'],
   ['src/logs/new.ts', 'test/e2e/syslog.test.ts'],
   ['test/system/docs.test.ts', 'test/system/docs.test.ts'],
-  ['test/deploy/runtime-samples.ts', 'test/deploy/runtimes.test.ts'],
+  ['test/deploy/gated-service.ts', 'test/deploy/lock.test.ts'],
   ['docs/fn/contract.md', 'test/system/docs.test.ts'],
 ])('a change of %s adds %s', (path, name) => {
   const { names } = planOf(partWithout(name), [path])

@@ -163,21 +163,6 @@ test('a failed deploy and its unchanged repeat are undone together', async () =>
   expect(await shop.serves()).toBe('release 3')
 })
 
-test("another app's failure does not make a good deploy a failed one", async () => {
-  await using shop = await deployedTwice(fnd)
-  const filesOf = (dir: string, app: string, code: string) => ({
-    [`apps/${dir}/app.yaml`]: projectOf(app),
-    [`apps/${dir}/pay.ts`]: code,
-  })
-  const broken = filesOf('b', `${shop.app}b`, unstartable['pay.ts'])
-  shop.user.write({ ...filesOf('a', shop.app, release(4)), ...broken })
-  await shop.user.fails('deploy apps')
-  expect(await shop.serves()).toBe('release 4')
-  await shop.fail(unstartable)
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 4')
-})
-
 test('the rollback of a deploy alone leaves a version that was chosen meanwhile', async () => {
   await using shop = await deployedTwice(fnd)
   shop.user.write({ 'pay.ts': release(3) })

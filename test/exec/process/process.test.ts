@@ -1,3 +1,3 @@
 import { testProcessDriver } from './process-contract.ts'
 
-testProcessDriver('process', 0)
+testProcessDriver('process')

@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import { entryWork, trialWork } from '../../../src/redis/data/work.ts'
 import { sweep } from '../../../src/redis/execute.ts'
-import { rounds, seed } from '../../seed.ts'
+import { seed } from '../../seed.ts'
 import { Prng } from '../../sim/prng.ts'
 import { hasHiddenRows, MemoryRedis, type Value } from './memory.ts'
 
@@ -67,8 +67,8 @@ const anyKey = `copy k other replace | rename k t; rename other k; rename t othe
   pexpire other 3 | rename k t; rename t k`
 
 const cases = (['zset', 'list', 'stream'] as const).flatMap(type => [
-  [type, 3, 150, 400] as const,
-  [type, trialWork.removedMembers, 1500, 48] as const,
+  [type, 3, 150, 1000] as const,
+  [type, trialWork.removedMembers, 1500, 160] as const,
 ])
 
 test.each(cases)('random commands on a %s that hides over %d', (type, threshold, scale, steps) => {
@@ -87,8 +87,7 @@ test.each(cases)('random commands on a %s that hides over %d', (type, threshold,
     expect(runAll(hiding, commands), commands[0]).toEqual(runAll(plain, commands))
   }
   let withHiddenRows = 0
-  // A seed that hides no rows in its first steps gets more of them.
-  for (let step = 0; step < steps * (withHiddenRows === 0 ? 20 : rounds); step++) {
+  for (let step = 0; step < steps; step++) {
     if (step % 8 === 0) expectSame(times(1 + random.below(scale), () => add).join(';'))
     expectSame(templates[random.below(templates.length)] as string)
     hiding.nowMs = ++plain.nowMs

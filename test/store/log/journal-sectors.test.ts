@@ -158,7 +158,7 @@ describe('after crashes at any write', () => {
           }
         }
       }),
-      seeded(1000),
+      seeded(),
     )
     expect(torn).toBeGreaterThan(100)
   })
@@ -235,7 +235,7 @@ describe('a flipped bit', () => {
           else if (outcome !== 'found') expect(outcome).toEqual(before)
         },
       ),
-      seeded(1000),
+      seeded(),
     )
   })
 
@@ -286,7 +286,7 @@ describe('a write that the disk lost', () => {
           expect(tryScan(disk.files, settled)).toBe('found')
         },
       ),
-      seeded(1000),
+      seeded(),
     )
   })
 

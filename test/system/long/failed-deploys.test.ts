@@ -1,7 +1,14 @@
 /** Rollbacks after longer histories of failed deploys, each of which starts many services. */
 import { afterAll, expect, test } from 'bun:test'
 import { openServer } from '../../api/access/server.ts'
-import { deployedStack, stack } from '../../deploy/failures/shop.ts'
+import {
+  deployedStack,
+  deployedTwice,
+  projectOf,
+  release,
+  stack,
+  unstartable,
+} from '../../deploy/failures/shop.ts'
 
 const fnd = await openServer()
 afterAll(() => fnd.close())
@@ -85,4 +92,19 @@ test('a rollback does not bring back a version that the user gave up after a fai
   await shop.user.ok('deploy')
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await web()).toBe('web 3')
+})
+
+test("another app's failure does not make a good deploy a failed one", async () => {
+  await using shop = await deployedTwice(fnd)
+  const filesOf = (dir: string, app: string, code: string) => ({
+    [`apps/${dir}/app.yaml`]: projectOf(app),
+    [`apps/${dir}/pay.ts`]: code,
+  })
+  const broken = filesOf('b', `${shop.app}b`, unstartable['pay.ts'])
+  shop.user.write({ ...filesOf('a', shop.app, release(4)), ...broken })
+  await shop.user.fails('deploy apps')
+  expect(await shop.serves()).toBe('release 4')
+  await shop.fail(unstartable)
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await shop.serves()).toBe('release 4')
 })
