@@ -60,6 +60,14 @@ async function queue(node: Fnd, key: number): Promise<string | undefined> {
   return JSON.parse(text).call_id
 }
 
+/** The step of the manual between two nodes. */
+async function waitForHealth(node: Fnd): Promise<void> {
+  const isHealthy = async () => (await cli(node, 'status')).code === 0
+  await until(isHealthy, 'fnd status exits with 0', 60_000).catch(async cause => {
+    throw new Error((await cli(node, 'status')).stdout, { cause })
+  })
+}
+
 /** Two clients for each node, and what has been acknowledged to them. */
 class Load implements AsyncDisposable {
   readonly rows: string[] = []
@@ -118,20 +126,23 @@ class Load implements AsyncDisposable {
 
 test('the database keeps running, no row is lost, and no call is queued twice', async () => {
   const released = await binaryOf(lastRelease)
-  await using daemon = await Daemon.start({ bridge: true })
-  await makeServiceImages(daemon.docker, ['postgres'])
+  await using resources = new AsyncDisposableStack()
+  const daemons: Daemon[] = []
+  while (daemons.length < 3) daemons.push(resources.use(await Daemon.start({ bridge: true })))
+  for (const { docker } of daemons) await makeServiceImages(docker, ['postgres'])
   const envOf = (at: number) => ({
-    DOCKER_HOST: at === 1 ? daemon.host : 'none',
+    DOCKER_HOST: daemons[at]?.host ?? 'none',
     FND_NETWORK_POOL_SIZE: '0',
     FND_ELECTION_TIMEOUT: '2s',
   })
-  await using cluster = await LocalCluster.start(3, envOf, released)
-  // The database's node is upgraded second, so both releases reach it under both releases.
+  const cluster = resources.use(await LocalCluster.start(3, envOf, released))
+  // The database's node is upgraded second, so that clients of each release reach each release.
   const home = cluster.node(1)
   // The container would outlive a node that is killed, and keep its directory in use.
-  await using _stop = { [Symbol.asyncDispose]: async () => void (await home.stop()) }
+  resources.defer(async () => void (await home.stop()))
   using work = new Workspace(home, files)
   expect(await work.start('deploy', { program: released }).ended).toStartWith('0 ')
+  await work.ok('volumes move shop/db 2')
   const run = (text: string) => until(() => query(home, text), text, waitMs)
   for (const table of ['orders', 'calls'])
     await run(`CREATE TABLE IF NOT EXISTS ${table} (id text PRIMARY KEY)`)
@@ -145,7 +156,7 @@ test('the database keeps running, no row is lost, and no call is queued twice', 
       using _ = announceUpgrade(node.pid)
       await cluster.restart(at)
     }
-    await until(async () => (await cli(node, 'status')).code === 0, 'a healthy status', waitMs)
+    await waitForHealth(node)
     await load.waitForProgress()
   }
   const isMigrated = async () =>
