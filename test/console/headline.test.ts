@@ -3,7 +3,7 @@ import { headlineOf, stateOf } from '../../src/console/lib/problems.ts'
 import type { WireRankedFn } from '../../src/wire/history.ts'
 import type { WireService } from '../../src/wire/services.ts'
 
-const failing = { problem: 'failing', errors: 500 }
+const failing = { problem: 'failing', errors: 500, withdrawn_errors: 0 }
 const behind = { problem: 'behind' }
 
 test.each<[string, Partial<WireRankedFn>[] | undefined, string]>([

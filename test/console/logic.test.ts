@@ -129,7 +129,9 @@ test('figures are short, and never round a share to none or all', () => {
 test('rare errors need no attention, unless the queue is behind too', () => {
   const fn = { problem: 'failing', calls: 1000, errors: 9, queue_failures: 0, queue_oldest_ms: 0 }
   const changes = [{}, { errors: 10 }, { queue_failures: 1 }, { queue_oldest_ms: 60_000 }]
-  const problems = changes.map(change => problemOf({ ...fn, ...change } as WireRankedFn))
+  const problems = changes.map(change =>
+    problemOf({ ...fn, withdrawn_errors: 0, ...change } as WireRankedFn),
+  )
   expect(problems).toEqual([undefined, 'failing', 'failing', 'behind'])
 })
 
