@@ -67,6 +67,9 @@ export function cases(folder: string, options: CaseOptions = {}): Job {
 /** This case watches its app through a server on loopback, which the other cases want closed. */
 const needsOpenHost = (name: string): boolean => name === 'late-address-server'
 
+/** These cases are about what the embedded runtime does with a service that says `node`. */
+const concernsBun = (name: string): boolean => ['crash-answers-200-a', 'yarn-pnp-a'].includes(name)
+
 /** The runner installs the samples that the cache lacks, which only one run may do at a time. */
 function samples(title: string, folder: string, args: readonly string[] = [binary]): Job {
   const cache = join(sampleCache, title.replace(/\/.*/, ''))
@@ -138,6 +141,11 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/scaling'),
   cases('faults/sequences'),
   cases('faults/services'),
+  cases('faults/services', {
+    title: 'faults/services/embedded',
+    program: onEmbedded,
+    selects: concernsBun,
+  }),
   cases('faults/starts'),
   cases('faults/uptime'),
   cases('faults/volumes'),

@@ -31,7 +31,7 @@ async function deploy(name: string, flags: string) {
     },
   })
   using work = new Workspace(fnd, {
-    [`${name}/Procfile`]: 'web: node a.js',
+    [`${name}/Procfile`]: 'web: bun a.js',
     [`${name}/a.js`]: source,
   })
   const settings = `--config DIRECTOR=${director.url} --attempts 2 --retry-delay 20ms ${flags}`

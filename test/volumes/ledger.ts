@@ -12,7 +12,7 @@ export const ledgerFiles = {
       if (request.method === 'POST') db.run('INSERT INTO ids VALUES (?)', [id])
       response.end(id ? '' : JSON.stringify(db.query('SELECT id FROM ids').values().flat()))
     }).listen(process.env.PORT)`,
-  Procfile: 'web: node server.js\n',
+  Procfile: 'web: bun server.js\n',
 }
 
 export class Ledger {

@@ -84,7 +84,7 @@ describe.each(['ext4', 'btrfs'] as const)('on %s', type => {
     using disk = new LoopDisk(type, 1536)
     await using fnd = disk.newNode()
     await fnd.start()
-    using user = new Workspace(fnd, { 'server.js': sqliteServer, Procfile: 'web: node server.js' })
+    using user = new Workspace(fnd, { 'server.js': sqliteServer, Procfile: 'web: bun server.js' })
     await user.ok('deploy . --app shop --name db --volume data')
     const query: Query = async body => {
       const response = await fetch(`${fnd.url}/t/shop/db`, { method: 'POST', body })

@@ -292,7 +292,8 @@ test.each<[string, string | Files]>([
     },
   ],
 ])('%s runs unmodified', async (_, code) => {
-  expect(await fetchText(await deploy(code, '', '--config', 'A=ok'))).toBe('ok')
+  const url = await deploy(code, '', '--config', 'A=ok', '--runtime', 'embedded')
+  expect(await fetchText(url)).toBe('ok')
 })
 
 test("the runtime's built-in clients use the function's config", async () => {

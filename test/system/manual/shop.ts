@@ -21,7 +21,7 @@ const files = {
       const [, kind, id] = request.url.split('/')
       response.end(JSON.stringify(await handlers[request.method + ' ' + kind]?.(id)))
     }).listen(process.env.PORT)`,
-  'web/Procfile': 'web: node server.js\n',
+  'web/Procfile': 'web: bun server.js\n',
   'payment.ts': `export default { async fetch(request: Request) {
     const body = await request.text()
     return new Response(body, { status: body === 'invalid' ? 400 : 200 })

@@ -47,7 +47,7 @@ export class Site extends Workspace {
   readonly #store: S3Store
 
   constructor(node: Fnd, store: S3Store) {
-    super(node, { 'web/server.js': server, 'web/Procfile': 'web: node server.js' })
+    super(node, { 'web/server.js': server, 'web/Procfile': 'web: bun server.js' })
     this.bucket = `s3://bucket/prefix --endpoint ${store.url} --key-file backup.key`
     this.node = node
     this.#store = store

@@ -30,7 +30,7 @@ const files = {
         response.writeHead(503).end(String(error))
       }
     }).listen(process.env.PORT)`,
-  Procfile: 'web: node server.js\n',
+  Procfile: 'web: bun server.js\n',
 }
 
 /** A row in the volume, a member of a set in Redis, and a queued call that adds a row. */
