@@ -46,7 +46,9 @@ test('all commands of a new service run on Node, and the choice stays', async ()
     ...project('chosen'),
     ...site(),
     'site/Procfile': `web: npm start\nrelease: node print.js && bun print.js`,
-    'site/print.js': `console.log('printed by ' + ${runtime})`,
+    // Old packages load this module, which Node 26 has removed.
+    'site/print.js': `new (require('_stream_transform'))()
+      console.log('printed by ' + ${runtime})`,
   })
   expect((await user.run('diff')).stderr).not.toContain('runs on')
   const first = await stderrOf(user, 'deploy')

@@ -22,6 +22,15 @@ export const sandboxCommandsDir = '/.fnd/commands'
 /** Procfiles are written for bash, which Heroku runs them with. */
 export const shellPath = existsSync('/bin/bash') ? '/bin/bash' : '/bin/sh'
 
+/**
+ * Node 26 has removed these aliases, which old packages still load, such as those of a new Sails
+ * app. `require` searches NODE_PATH last, so only a call that would fail finds them.
+ */
+const streamModules = ['Duplex', 'PassThrough', 'Readable', 'Transform', 'Writable'].map(name => [
+  `modules/_stream_${name.toLowerCase()}.js`,
+  `module.exports = require('node:stream').${name}\n`,
+])
+
 /** Writes the commands to `dir`. `seenDir` and `fndPath` are paths as instances see them. */
 export function writeCommands(dir: string, seenDir: string, fndPath: string): void {
   const scriptsPath = shellQuote(`${seenDir}/scripts.js`)
@@ -60,6 +69,9 @@ rest=\${PATH##*/commands/host}
 exec "$(PATH=\${rest#:}; command -v node)" "$@"
 `,
     ...Object.fromEntries(['npm', 'npx', 'yarn', 'pnpm', 'pnpx', 'bunx'].map(manager)),
+    ...Object.fromEntries(streamModules),
+    // Outside the sandbox, a parent directory may belong to a package of ES modules.
+    'modules/package.json': '{ "type": "commonjs" }\n',
   })
   rmSync(dir, { recursive: true, force: true })
   for (const [name, text] of files) {
@@ -95,10 +107,14 @@ export function serviceEnv(facts: EnvironmentFacts): Env {
   const preload = preloadFlag(join(commandsDir, preloadName))
   // These variables also reach the processes that are started by `process.execPath`.
   const embedded = { BUN_BE_BUN: '1', BUN_OPTIONS: `--no-install ${preload}` }
+  const onNode = {
+    FND_NODE_HEAP: nodeHeapFlags(facts.memoryMb),
+    NODE_PATH: join(commandsDir, 'modules'),
+  }
   return {
     ...baseEnv,
     ...runtimeEnv,
-    ...(nodeDir === undefined ? embedded : { FND_NODE_HEAP: nodeHeapFlags(facts.memoryMb) }),
+    ...(nodeDir === undefined ? embedded : onNode),
     ...(cacheDir !== undefined && { BUN_RUNTIME_TRANSPILER_CACHE_PATH: cacheDir }),
     PATH: path.join(':'),
     HOME: home,
