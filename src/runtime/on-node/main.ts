@@ -15,6 +15,7 @@ import { removeHeadersOfDecodedBodies } from './decoding-fetch.ts'
 import { interceptOwnPorts } from './own-ports.ts'
 import { serveCalls } from './server.ts'
 import { openTickets } from './tickets.ts'
+import { addWorkerGlobals } from './worker-globals.ts'
 
 const calls = new Calls()
 let mainFile = ''
@@ -26,6 +27,7 @@ const node: Engine = {
     Object.defineProperty(process, Symbol.for(mainFileKey), { get: () => mainFile })
     Object.assign(globalThis, { awslambda })
     removeHeadersOfDecodedBodies()
+    if (manifest.platform === 'cloudflare') addWorkerGlobals()
     interceptor.installNode()
     if (manifest.listens === true) interceptOwnPorts(interceptor)
   },

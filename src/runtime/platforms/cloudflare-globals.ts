@@ -1,4 +1,4 @@
-/** The globals of Cloudflare Workers that Bun or Node lacks. */
+/** The globals of Cloudflare Workers that both Bun and Node lack. */
 import { waitUntil } from '../stopping.ts'
 import { extendCrypto } from './cloudflare-crypto.ts'
 import { defineLazily } from './lazy-property.ts'
@@ -13,10 +13,6 @@ export function installCloudflareGlobals(): void {
   const caches = { default: cache, open: async () => cache }
   Object.assign(globalThis, { caches, scheduler: { wait } })
   Object.assign(Request.prototype, { cf: Object.freeze({}) })
-  // Node lacks these, and `navigator` before version 21.
-  if (!('self' in globalThis)) Object.assign(globalThis, { self: globalThis })
-  if (!('navigator' in globalThis)) Object.assign(globalThis, { navigator: {} })
-  if (!Reflect.has(Headers.prototype, 'getAll')) Object.assign(Headers.prototype, { getAll })
   Object.assign(navigator, { sendBeacon })
   extendCrypto()
   reportRejections()
@@ -42,11 +38,6 @@ function wait(ms: number, { signal }: { signal?: AbortSignal } = {}): Promise<vo
     }, ms)
     signal?.addEventListener('abort', abort, { once: true })
   })
-}
-
-function getAll(this: Headers, name: string): string[] {
-  if (name.toLowerCase() === 'set-cookie') return this.getSetCookie()
-  throw new TypeError('getAll() can only be used with the header name "Set-Cookie"')
 }
 
 function sendBeacon(url: string | URL, body: RequestInit['body'] = null): boolean {
@@ -76,11 +67,14 @@ function reportRejections(): void {
 function rejectionEvents(): EventTarget {
   const target = new EventTarget()
   const reasons = new WeakMap<Promise<unknown>, unknown>()
-  const dispatch = (type: string, promise: Promise<unknown>) =>
-    target.dispatchEvent(Object.assign(new Event(type), { promise, reason: reasons.get(promise) }))
+  const dispatch = (type: string, promise: Promise<unknown>) => {
+    const event = new Event(type, { cancelable: true })
+    return target.dispatchEvent(Object.assign(event, { promise, reason: reasons.get(promise) }))
+  }
   process.on('unhandledRejection', (reason, promise) => {
     reasons.set(promise, reason)
-    dispatch('unhandledrejection', promise)
+    // The runtime leaves the report to a listener of the process, such as this one.
+    if (dispatch('unhandledrejection', promise)) console.error('Unhandled rejection:', reason)
   })
   process.on('rejectionHandled', promise => dispatch('rejectionhandled', promise))
   return target
