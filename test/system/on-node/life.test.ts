@@ -125,7 +125,7 @@ describe.each(nodeSpecs)('%s', spec => {
     const code = `export const handler = async event => event.Records[0].md5OfBody`
     const fn = await deploy('queued.mjs', code, '--idle-timeout', '1')
     for (let round = 0; round < 2; round++) {
-      const call = await enqueue(fn.url, 'abc')
+      const call = await enqueue(fn.url, 'abc', { 'fnd-invoke-key': fnd.token })
       expect(await waitForResult(fnd, call)).toMatchObject({ state: 'done' })
       expect(await command(fnd, 'calls', 'result', call.id)).toContain('900150983cd24fb0')
       await until(async () => (await fn.instances()) === 0, 'no instance is left', 60_000)
