@@ -214,7 +214,13 @@ test('a service without web has no trigger, and status warns of its problems', a
   await work.ok('fns update jobs/jobs --processes crash=1,other=1')
   await warned('process-unknown')
   await work.ok('fns rm jobs/jobs')
-  await work.ok('deploy jobs --no-check --memory 1048576')
+  work.write({ 'jobs/package.json': '{"engines": {"node": ">=999"}}' })
+  const onNode = 'deploy jobs --no-check --runtime node'
+  expect(await work.fails(onNode)).toContain('it needs Node >=999')
+  // The restore of a backup may bring a service for which no node has a Node.
+  await work.ok('apps update jobs --annotation fnd.io/restoring=true')
+  await work.ok(onNode)
+  await work.ok('apps update jobs --annotation fnd.io/restoring=')
   await warned('process-unplaced')
   await work.ok('fns rm jobs/jobs')
   await warned('process-unplaced', false)
