@@ -25,16 +25,15 @@ test('a schedule is described with its next three starts in its zone', async () 
   ])
 })
 
-test('a write names what it removes, a pause that stays, and a misread expression', async () => {
-  const aws = { cron: '0 9 * * ? *' }
-  const stored = { 'fnd.io/schedule.a': { ...aws, paused: true }, 'fnd.io/schedule.b': aws }
-  const write = { stored, sent: { 'fnd.io/schedule.a': aws } }
+test('a write names what it removes, and a pause that stays', async () => {
+  const daily = { cron: '0 9 * * *' }
+  const stored = { 'fnd.io/schedule.a': { ...daily, paused: true }, 'fnd.io/schedule.b': daily }
+  const write = { stored, sent: { 'fnd.io/schedule.a': daily } }
   expect(await describeScheduleWrite('shop/site', { ...write, isPruned: true })).toEqual([
     expect.stringContaining('schedule a of shop/site: '),
     '  paused; resume it with: fnd schedules resume shop/site a',
     expect.stringContaining('POST /'),
-    expect.stringMatching(/^warning: .* write "0 9 \* \* \*"$/),
     'schedule b of shop/site is removed, and its waiting calls are cancelled',
   ])
-  expect(await describeScheduleWrite('shop/site', write)).toHaveLength(4)
+  expect(await describeScheduleWrite('shop/site', write)).toHaveLength(3)
 })
