@@ -5,6 +5,7 @@
 import { existsSync, mkdirSync, mkdtempDisposableSync, readdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { condaBinDir } from '../../test/system/conda.ts'
 import { inOwnNetwork, root, runCommand } from './command.ts'
 import type { Job, Outcome, Sharing } from './job.ts'
 import { copyPinned } from './pin-samples.ts'
@@ -40,6 +41,8 @@ interface CaseOptions {
   readonly program?: string
   readonly selects?: (name: string) => boolean
   readonly env?: readonly string[]
+  /** The conda-forge package of the Node that the cases get as `OLD_NODE_BIN`. */
+  readonly oldNode?: string
   readonly title?: string
 }
 
@@ -58,7 +61,9 @@ export function cases(folder: string, options: CaseOptions = {}): Job {
     const names = selects === undefined ? [] : (await caseNamesIn(dir)).filter(selects)
     const flags = ['--cases', dir, '--jobs', sharing === 'normal' ? '1' : '2']
     const only = names.map(name => `--only=${name}`)
-    return runSuite([...env, 'node', join(shared, 'cases/run.mjs'), program, ...flags, ...only])
+    const oldNode = options.oldNode ? [`OLD_NODE_BIN=${await condaBinDir(options.oldNode)}`] : []
+    const runner = ['node', join(shared, 'cases/run.mjs'), program]
+    return runSuite([...env, ...oldNode, ...runner, ...flags, ...only])
   }
   const name = `shared/${options.title ?? folder}`
   return { name, sharing, expected: timeOf(name), run }
@@ -129,6 +134,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/deploys'),
   cases('faults/edge'),
   cases('faults/everyday'),
+  cases('faults/handlers', { oldNode: 'nodejs=22.22.2' }),
   cases('faults/hosts'),
   cases('faults/http'),
   cases('faults/input'),
