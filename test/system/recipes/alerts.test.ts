@@ -26,6 +26,7 @@ test('the channel hears of an outage, of its end, and of an unhealthy service', 
       routes: { '/': new Response('up'), '/healthz': () => fetch('${database.url}') },
     })`,
   })
+  await reader.run(`fnd apps create shop --allow-host ${database.port}`)
   await reader.run('fnd deploy web --app shop --name web')
 
   const hook = { 'https://chat.example.com/hooks/abc': chat.url }
