@@ -7,6 +7,8 @@ import type { CallOutput } from './local/output.ts'
 
 type EndedCall = Extract<InstanceEvent, { kind: 'interrupted' | 'call-stopped' }>
 
+const lateStartNote = 'stopped the instance, which did not start in time; raise --start-timeout'
+
 export class InstanceWatch implements InstanceObserver {
   readonly #output: CallOutput
   readonly #log: Logger
@@ -55,6 +57,8 @@ export class InstanceWatch implements InstanceObserver {
         this.#stopping.delete(instanceId)
         if (event.isCancelled) return this.#log.info(about, 'instance was stopped during its start')
         this.#log.warn({ ...about, reason: event.error.message }, 'instance failed to start')
+        if (event.error.code === 'init-timeout' && !spec.isService)
+          this.#output.note(instanceId, lateStartNote)
         this.startFailuresTotal += 1
         this.onStartFailed?.(spec, event.error)
         return

@@ -28,6 +28,15 @@ test('a project must have the services that it depends on', async () => {
   expect(await work.fails(`${deploy} --prune`)).toContain('web depends on db, but')
 })
 
+test.each(['embeded', 'bun', 'nodejs'])('a service cannot have the runtime %s', async runtime => {
+  using work = new InProcessWorkspace(server, {
+    Procfile: 'web: node server.js',
+    'server.js': '',
+    'app.yaml': `name: typo\nservices:\n  web: {code: ., runtime: ${runtime}}\n`,
+  })
+  expect(await work.fails(deploy)).toMatch(/^2 .*error: web: app.yaml: runtime must be/s)
+})
+
 test('the server refuses an unknown dependency too, unless more requests follow', async () => {
   const web = { name: 'web', image: 'web:1', annotations: { 'fnd.io/depends-on': 'db' } }
   const send = (more: object) =>

@@ -1,4 +1,7 @@
-/** A web service whose processes hold as much memory as they are told to. */
+/**
+ * A web service whose processes hold as much memory as they are told to. It runs on the embedded
+ * runtime, whose own size does not depend on the host.
+ */
 
 /** `grow=N` takes N MiB more, in steps that are `pause` ms apart. `hang` gets no response. */
 const source = `
@@ -22,6 +25,6 @@ export function sizedApp(
   sizes: Readonly<Record<string, number>>,
   ...moreLines: string[]
 ): Record<string, string> {
-  const lines = Object.entries(sizes).map(([type, mb]) => `${type}: node hold.js ${mb}`)
+  const lines = Object.entries(sizes).map(([type, mb]) => `${type}: bun hold.js ${mb}`)
   return { [`${dir}/hold.js`]: source, [`${dir}/Procfile`]: [...lines, ...moreLines].join('\n') }
 }

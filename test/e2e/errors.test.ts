@@ -1,6 +1,7 @@
 /** Fn's status codes for failed calls, with process functions on the compiled binary. */
 
 import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { Workspace } from '../deploy/workspace.ts'
 import { until } from '../until.ts'
 import { type Deployed, Fnd, header, type RawResponse, raw } from './fnd.ts'
 import { holdCalls } from './held-calls.ts'
@@ -237,6 +238,8 @@ describe('a function that fails to start', () => {
     expect(JSON.parse(await response.text()).message).toBe(
       'The function did not start in time; check the logs',
     )
+    using user = new Workspace(own)
+    expect(await user.ok('logs e2e/never')).toContain('in time; raise --start-timeout')
   })
 
   test('gives 503 with the reason if there is no Docker daemon', async () => {

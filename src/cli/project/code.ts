@@ -276,6 +276,7 @@ async function fromFiles(job: CodeJob): Promise<FnCode> {
   const { kind } = content.manifest
   const runtime = kind === 'service' ? job.annotations[runtimeSetting] : functionRuntimeOf(job)
   if (kind === 'module' && runtime === undefined) noteLanguageField(job)
+  if (kind === 'service') checkRuntimeField(job)
   const annotations = {
     [digestKey]: '',
     [sourceHashKey]: '',
@@ -284,6 +285,15 @@ async function fromFiles(job: CodeJob): Promise<FnCode> {
     ...((kind === 'service' || kind === 'module') && { [runtimeSetting]: runtime }),
   }
   return { code: { content }, annotations }
+}
+
+/** A service would otherwise get the runtime that its commands suggest, whatever was meant. */
+function checkRuntimeField({ fn }: CodeJob): void {
+  const { runtime = '' } = fn.fields
+  if (['', 'embedded', 'node'].includes(runtime) || basename(fn.file).startsWith('func.')) return
+  throw new CliError('usage', `${fn.file}: runtime must be embedded or node, and not ${runtime}`, {
+    hint: 'the embedded runtime is Bun; a service in another language needs no such field',
+  })
 }
 
 /** Fn has no functions in app.yaml, so the author may have meant the setting. */

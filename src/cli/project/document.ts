@@ -127,10 +127,10 @@ export function setting<S extends Setting>(row: S): Reader<StoredValue<S>> {
   }
 }
 
-/** Reads a map as the text `a=1,b=2`, and anything else as `otherwise` does. */
+/** Reads a map as the text `a=1,b=2`, and a single value as `otherwise` does. */
 export function pairs(otherwise: Reader<string>): Reader<string> {
   return yaml =>
-    isMap(yaml.node)
+    isMap(yaml.node) || isSeq(yaml.node)
       ? entries(yaml)
           .map(([key, one]) => `${key}=${whole(one)}`)
           .join()

@@ -90,7 +90,8 @@ const functionHints = [
   bunApiHint,
   [
     'init-timeout',
-    'it must listen on $PORT or a fixed port; if it starts slowly, raise --start-timeout',
+    'if it loads slowly, raise --start-timeout, which is 10 s by default; ' +
+      'a server must also listen on $PORT or a fixed port',
   ],
 ] as const
 
