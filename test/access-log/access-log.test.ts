@@ -1,9 +1,11 @@
 import { expect, test } from 'bun:test'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { withoutSignatures } from '../../src/access-log/entry.ts'
 import { openFileSink } from '../../src/access-log/sinks.ts'
+import { scratchDir } from '../files.ts'
+
+const dir = scratchDir()
 
 const id = '01KAB3D5Y00000000000000012'
 
@@ -18,16 +20,11 @@ test.each([
 })
 
 test('the file is rotated, and four older ones are kept', async () => {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-access-'))
-  try {
-    await expect(openFileSink(dir)).rejects.toThrow('it is not a regular file')
-    const sink = await openFileSink(join(dir, 'access.log'), 2)
-    for (const line of '0123456789abc') await sink(Buffer.from(line))
-    const texts = readdirSync(dir)
-      .sort()
-      .map(name => readFileSync(join(dir, name), 'utf8'))
-    expect(texts).toEqual(['c', 'ab', '89', '67', '45'])
-  } finally {
-    rmSync(dir, { recursive: true })
-  }
+  await expect(openFileSink(dir)).rejects.toThrow('it is not a regular file')
+  const sink = await openFileSink(join(dir, 'access.log'), 2)
+  for (const line of '0123456789abc') await sink(Buffer.from(line))
+  const texts = readdirSync(dir)
+    .sort()
+    .map(name => readFileSync(join(dir, name), 'utf8'))
+  expect(texts).toEqual(['c', 'ab', '89', '67', '45'])
 })

@@ -1,15 +1,15 @@
-import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { beforeEach, expect, test } from 'bun:test'
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Authorizer } from '../../src/api/auth.ts'
 import { ensureAdminToken } from '../../src/keys/token-file.ts'
+import { treeMaker } from '../files.ts'
 
+const tree = treeMaker()
 let dir: string
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'fnd-auth-'))
+  dir = tree()
 })
-afterEach(() => rmSync(dir, { recursive: true, force: true }))
 
 test('the first start creates a 32-byte token that only its owner can read', () => {
   const token = ensureAdminToken(dir)

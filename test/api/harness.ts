@@ -1,5 +1,6 @@
 /** A whole API over a real store in a fresh directory, called without a socket. */
 
+import { afterAll } from 'bun:test'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -365,6 +366,13 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
       rmSync(dataDir, { recursive: true, force: true })
     },
   }
+}
+
+/** Opens an API until the file's last test has run. */
+export async function apiOfFile(options: HarnessOptions = {}): Promise<Harness> {
+  const api = await openApi(options)
+  afterAll(() => api[Symbol.asyncDispose]())
+  return api
 }
 
 function noRedis(): never {

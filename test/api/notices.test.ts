@@ -1,11 +1,10 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: config refers to ports in this form
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { noticeCodes } from '../../src/model/warnings/notices.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
-import { openServer } from './access/server.ts'
+import { serverOfFile } from './access/server.ts'
 
-const fnd = await openServer()
-afterAll(() => fnd.close())
+const fnd = await serverOfFile()
 
 const volumes = (paths: string) => ({ annotations: { 'fnd.io/volumes': paths } })
 const names = ['A', 'B', 'C', 'D', 'E', 'F']

@@ -1,9 +1,8 @@
 /** The API passes over unknown fields and annotations, unless they are meant to protect. */
-import { afterAll, expect, test } from 'bun:test'
-import { openApi } from './harness.ts'
+import { expect, test } from 'bun:test'
+import { apiOfFile } from './harness.ts'
 
-const api = await openApi()
-afterAll(() => api[Symbol.asyncDispose]())
+const api = await apiOfFile()
 const fn = { name: 'f', image: 'ada/f' }
 const deploy = (fields: object) =>
   api.call('POST', '/fnd/v1/deploys', { app: 'a', ...fn, ...fields })

@@ -1,19 +1,18 @@
 /** A deploy finds the access rules that fnd would drop, and overlooks harmless files. */
 import { expect, test } from 'bun:test'
-import { realpathSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { findRestriction } from '../../src/bundler/access-rules/htaccess.ts'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
-import { temporaryDir } from '../store/sample.ts'
-import { writeFiles } from '../volumes/sync/synced-volume.ts'
+import { treeMaker } from '../files.ts'
+
+const tree = treeMaker()
 
 type Files = Record<string, string>
 
 async function ruleIn(files: Files, path: string, options: CodeOptions = {}) {
-  using dir = temporaryDir()
-  writeFiles(dir.path, { '.git/HEAD': '', ...files })
-  const { droppedRule } = await buildBundleContent(join(dir.path, path), options)
-  return droppedRule && relative(realpathSync(dir.path), droppedRule.file)
+  const dir = tree({ '.git/HEAD': '', ...files })
+  const { droppedRule } = await buildBundleContent(join(dir, path), options)
+  return droppedRule && relative(dir, droppedRule.file)
 }
 
 const paths = ['/index.html', '/staff/pay.csv']

@@ -1,14 +1,9 @@
 import { expect, test } from 'bun:test'
-import { chmodSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { chmodSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { hashBuildContext } from '../../src/bundler/build-context.ts'
 import { recipeInputsOf } from '../../src/cli/deploy/build/recipe-inputs.ts'
-
-function makeDir(): Disposable & { readonly path: string } {
-  const path = mkdtempSync(join(tmpdir(), 'fnd-context-'))
-  return { path, [Symbol.dispose]: () => rmSync(path, { recursive: true }) }
-}
+import { temporaryDir } from '../store/sample.ts'
 
 const hashOf = (dir: string) => hashBuildContext(dir, 'Dockerfile', () => false)
 
@@ -26,7 +21,7 @@ test.each([
   ['a/b/other.txt', { '.dockerignore': '*\n!a/b/kept.txt' }, false],
   ['a.txt', { '.dockerignore': 'a.txt', 'Dockerfile.dockerignore': 'b.txt' }, true],
 ])('a change of %s with %j counts: %p', async (file, rules, counts) => {
-  using dir = makeDir()
+  using dir = temporaryDir()
   for (const [name, text] of Object.entries({ ...rules, [file]: 'old' })) {
     await Bun.write(join(dir.path, name), text)
   }
@@ -36,7 +31,7 @@ test.each([
 })
 
 test('an execute bit counts, and an unreadable directory is left to the build', async () => {
-  using dir = makeDir()
+  using dir = temporaryDir()
   for (const name of ['start', 'pgdata/base']) await Bun.write(join(dir.path, name), '')
   chmodSync(join(dir.path, 'pgdata'), 0)
   using _reopen = { [Symbol.dispose]: () => chmodSync(join(dir.path, 'pgdata'), 0o700) }
@@ -46,7 +41,7 @@ test('an execute bit counts, and an unreadable directory is left to the build', 
 })
 
 test('read permissions count, but not the write bit of the group', async () => {
-  using dir = makeDir()
+  using dir = temporaryDir()
   await Bun.write(join(dir.path, 'conf'), '')
   const hashWith = (mode: number): Promise<string> => {
     chmodSync(join(dir.path, 'conf'), mode)
@@ -69,7 +64,7 @@ test.each([
   ['COPY $DIR /', true],
   ['COPY link/a.sql /', true],
 ])('%j reads db/a.sql: %p', async (line, counts) => {
-  using dir = makeDir()
+  using dir = temporaryDir()
   symlinkSync('db', join(dir.path, 'link'))
   const { paths } = recipeInputsOf(`FROM a\n${line}`, {})
   const hashWith = async (text: string): Promise<string> => {

@@ -1,15 +1,12 @@
 import { expect, test } from 'bun:test'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
+import { treeMaker } from '../files.ts'
+
+const tree = treeMaker()
 
 /** `files` has the given names, without the directory that the bundle keeps them in. */
 async function bundle(names: string[], texts: Record<string, string>, options: CodeOptions = {}) {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-private-'))
-  using _removal = { [Symbol.dispose]: () => rmSync(dir, { recursive: true }) }
-  for (const name of names) await Bun.write(join(dir, name), '')
-  for (const [name, text] of Object.entries(texts)) await Bun.write(join(dir, name), text)
+  const dir = tree({ ...Object.fromEntries(names.map(name => [name, ''])), ...texts })
   const { files, notes = [] } = await buildBundleContent(dir, options)
   const paths = files.map(({ path }) => path.replace(/^(?:site|app)\//, ''))
   return { files: names.filter(name => paths.includes(name)), notes: notes.join('\n') }

@@ -1,11 +1,10 @@
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { expect, test } from 'bun:test'
+import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describeLeftOut, listDirectory } from '../../src/bundler/directory/list.ts'
+import { scratchDir } from '../files.ts'
 
-const scratch = mkdtempSync(join(tmpdir(), 'fnd-directory-'))
-afterAll(() => rmSync(scratch, { recursive: true }))
+const scratch = scratchDir()
 
 /** A name that ends in `/` is a directory, and a text that starts with `-> ` a link. */
 function write(files: Record<string, string>): string {

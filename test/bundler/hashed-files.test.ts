@@ -1,8 +1,9 @@
 import { expect, test } from 'bun:test'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { hashedFiles } from '../../src/bundler/static/hashed.ts'
+import { treeMaker } from '../files.ts'
+
+const tree = treeMaker()
 
 const vite = { 'package.json': '{"scripts":{"build":"tsc && vite build"}}', 'index.html': '' }
 const withSass = '{"scripts":{"build":"vite build && sass themes:dist/assets"}}'
@@ -28,8 +29,5 @@ test('a hash that reads like words counts only if the name is that of a source f
 })
 
 async function hashedAmong(paths: string[], files: Record<string, string>, output: string) {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-hashed-'))
-  using _removal = { [Symbol.dispose]: () => rmSync(dir, { recursive: true }) }
-  for (const [path, text] of Object.entries(files)) await Bun.write(join(dir, path), text)
-  return hashedFiles(join(dir, output), paths)
+  return hashedFiles(join(tree(files), output), paths)
 }

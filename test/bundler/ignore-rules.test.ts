@@ -5,8 +5,8 @@ import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.
 import { IgnoreRules } from '../../src/bundler/ignore-rules.ts'
 import { packMountedFiles } from '../../src/bundler/mounted-files.ts'
 import { buildInputsOf, refuseIgnoredFiles } from '../../src/cli/deploy/build/inputs.ts'
+import { writeFiles } from '../files.ts'
 import { temporaryDir } from '../store/sample.ts'
-import { writeFiles } from '../volumes/sync/synced-volume.ts'
 
 test.each([
   ['*.csv', '', 'a/b.csv', true],

@@ -1,24 +1,11 @@
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { expect, test } from 'bun:test'
+import { join } from 'node:path'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
 import { buildSteps } from '../../src/cli/deploy/build/scripts.ts'
 import { withConfig } from '../../src/exec/service/commands.ts'
+import { type Files, treeMaker } from '../files.ts'
 
-type Files = Readonly<Record<string, string>>
-
-const root = mkdtempSync(join(tmpdir(), 'fnd-mode-'))
-afterAll(() => rmSync(root, { recursive: true }))
-
-function tree(files: Files): string {
-  const dir = mkdtempSync(join(root, 'tree-'))
-  for (const [name, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(dir, name)), { recursive: true })
-    writeFileSync(join(dir, name), text)
-  }
-  return dir
-}
+const tree = treeMaker()
 
 const pkg = (fields: object) => ({ 'package.json': JSON.stringify(fields) })
 const starts = (start: string, more = {}) => pkg({ scripts: { start }, ...more })

@@ -1,21 +1,12 @@
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { expect, test } from 'bun:test'
+import { rmSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
 import type { CliError } from '../../src/base/cli-error.ts'
 import { packMountedFiles } from '../../src/bundler/mounted-files.ts'
+import { scratchDir, treeMaker } from '../files.ts'
 
-const root = mkdtempSync(join(tmpdir(), 'fnd-mounted-'))
-afterAll(() => rmSync(root, { recursive: true }))
-
-function folderOf(files: Record<string, string>): string {
-  const dir = mkdtempSync(join(root, 'project-'))
-  for (const [path, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(dir, path)), { recursive: true })
-    writeFileSync(join(dir, path), text)
-  }
-  return dir
-}
+const root = scratchDir()
+const folderOf = treeMaker(root)
 
 const pack = (source: string, target = '/app', others: string[] = []) =>
   packMountedFiles([{ source, target, isReadOnly: true }], others)

@@ -1,27 +1,17 @@
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { expect, test } from 'bun:test'
 import { ownPlatform } from '../../src/base/own-platform.ts'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
 import { headerBytes, type Platform, platformOfBinary } from '../../src/bundler/native/binary.ts'
 import { startOf } from '../../src/bundler/script.ts'
+import { type Files, treeMaker } from '../files.ts'
 import { binaries } from './binaries.ts'
 
-const root = mkdtempSync(join(tmpdir(), 'fnd-native-'))
-afterAll(() => rmSync(root, { recursive: true }))
+const tree = treeMaker()
 const x64 = { os: 'linux', cpu: 'x64', libc: 'glibc' }
-
-type Files = Record<string, string | Buffer>
 
 /** Returns the warnings, or the refusal. */
 async function outcome(files: Files, options: CodeOptions = {}, nodes: Platform[] = [x64]) {
-  const dir = mkdtempSync(join(root, 'p-'))
-  const all = { 'index.js': "const a = require('a')", ...files }
-  for (const [name, content] of Object.entries(all)) {
-    mkdirSync(dirname(join(dir, name)), { recursive: true })
-    writeFileSync(join(dir, name), content)
-  }
+  const dir = tree({ 'index.js': "const a = require('a')", ...files })
   return buildBundleContent(dir, { ...options, platforms: async () => nodes }).then(
     ({ notes = [] }) => notes.filter(note => note.startsWith('warning')).join('\n'),
     error => `refused: ${error.message}; ${error.hint}`,

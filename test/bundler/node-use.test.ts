@@ -2,8 +2,9 @@
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { findNodeUse } from '../../src/bundler/service/node-use.ts'
-import { temporaryDir } from '../store/sample.ts'
-import { writeFiles } from '../volumes/sync/synced-volume.ts'
+import { treeMaker } from '../files.ts'
+
+const tree = treeMaker()
 
 type Files = Record<string, string>
 
@@ -13,9 +14,8 @@ const program = (name: string, text = '#!/usr/bin/env node\n') => ({
 })
 
 function nodeUseOf(web: string, files: Files) {
-  using dir = temporaryDir()
-  writeFiles(dir.path, files)
-  return findNodeUse(dir.path, { web }, [join(dir.path, 'api')])
+  const dir = tree(files)
+  return findNodeUse(dir, { web }, [join(dir, 'api')])
 }
 
 test.each<[string, Files]>([

@@ -3,8 +3,9 @@ import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { findPermissionFlag } from '../../src/bundler/service/permission.ts'
 import { passesPermissionFlag } from '../../src/model/services/permission-flag.ts'
-import { temporaryDir } from '../store/sample.ts'
-import { writeFiles } from '../volumes/sync/synced-volume.ts'
+import { treeMaker } from '../files.ts'
+
+const tree = treeMaker()
 
 test.each([
   'node --permission --allow-fs-read=* a.js',
@@ -54,7 +55,6 @@ test.each<[string, Record<string, string>, string | undefined]>([
     'node.config.json',
   ],
 ])('%s with %j has it in %s', (web, files, place) => {
-  using dir = temporaryDir()
-  writeFiles(dir.path, files)
-  expect(findPermissionFlag(dir.path, { web }, [join(dir.path, 'api')])).toBe(place)
+  const dir = tree(files)
+  expect(findPermissionFlag(dir, { web }, [join(dir, 'api')])).toBe(place)
 })

@@ -3,17 +3,14 @@ import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { bundleModule } from '../../src/bundler/bundle.ts'
 import { parseManifest } from '../../src/model/manifests/manifest.ts'
-import { BaseWorkspace, type Files } from '../deploy/base-workspace.ts'
+import { type Files, treeMaker } from '../files.ts'
 import { twiceWasm } from '../runtime/on-node/programs.ts'
 
-class Project extends BaseWorkspace<never> {
-  run = () => Promise.reject(new Error('a project runs no commands'))
-}
+const tree = treeMaker()
 
 /** The first file is the entry. */
 function bundleOf(files: Files) {
-  using project = new Project(files)
-  const entry = join(project.dir, Object.keys(files)[0] ?? '')
+  const entry = join(tree(files), Object.keys(files)[0] ?? '')
   const { manifest, files: all } = bundleModule(entry, { supportsNode: true })
   return { manifest: parseManifest(JSON.stringify(manifest)), paths: all.map(one => one.path) }
 }

@@ -1,24 +1,15 @@
 /** The schedules that projects declare for other platforms, and which of them a deploy adopts. */
 import { expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
 import { type Adoption, planAdoption } from '../../src/cli/deploy/plan/schedules.ts'
+import { type Files, treeMaker } from '../files.ts'
 
-type Files = Record<string, string>
+const tree = treeMaker()
 
 async function declaredIn(files: Files, path: string, options: CodeOptions = {}) {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-schedules-'))
-  try {
-    for (const [name, text] of Object.entries({ 'package.json': '{}', ...files })) {
-      mkdirSync(dirname(join(dir, name)), { recursive: true })
-      writeFileSync(join(dir, name), text)
-    }
-    return (await buildBundleContent(join(dir, path), options)).schedules ?? []
-  } finally {
-    rmSync(dir, { recursive: true })
-  }
+  const dir = tree({ 'package.json': '{}', ...files })
+  return (await buildBundleContent(join(dir, path), options)).schedules ?? []
 }
 
 async function deploy(...args: Parameters<typeof declaredIn>) {

@@ -1,20 +1,19 @@
 import { expect, test } from 'bun:test'
-import { mkdtempSync, rmSync, utimesSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { bundleSite } from '../../src/bundler/static/content.ts'
+import { treeMaker } from '../files.ts'
+
+const tree = treeMaker()
 
 const built = { 'package.json': '{}', 'dist/index.html': '' }
 const netlify = { 'netlify.toml': '[[redirects]]\nfrom = "/*"' }
 
 /** All files have the same time, except `edited`, which is a minute newer. */
 async function warningsOf(files: Record<string, string>, from: '.' | 'dist', edited = '') {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-site-'))
-  using _removal = { [Symbol.dispose]: () => rmSync(dir, { recursive: true }) }
-  for (const [path, text] of Object.entries({ ...built, ...files })) {
-    await Bun.write(join(dir, path), text)
+  const dir = tree({ ...built, ...files })
+  for (const path of Object.keys({ ...built, ...files }))
     utimesSync(join(dir, path), 1000, path === edited ? 1060 : 1000)
-  }
   const { notes = [] } = await bundleSite(join(dir, from), from === '.' ? 'dist' : '.', {})
   return notes.filter(note => note.startsWith('warning: '))
 }

@@ -1,13 +1,13 @@
 import { expect, test } from 'bun:test'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import {
   buildInputsOf,
   buildWarnings,
   checkBuildSecrets,
   parseBuildSecret,
 } from '../../src/cli/deploy/build/inputs.ts'
+import { treeMaker } from '../files.ts'
+
+const tree = treeMaker()
 
 test('an argument without a value takes that of the environment, if there is one', () => {
   const { args } = buildInputsOf({ buildArg: ['A=1=2', 'B=', 'C', 'D'] }, { B: 'b', C: 'c' })
@@ -37,9 +37,7 @@ test.each([
   ['ARG MODE=production\nFROM base\nARG MODE', undefined],
   ['ARG GIVEN\nARG A="b URL"\n# ARG URL\nRUN echo \\\n ARG URL', undefined],
 ])('%j warns of %p', (text, expected) => {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-args-'))
-  using _removal = { [Symbol.dispose]: () => rmSync(dir, { recursive: true }) }
-  writeFileSync(join(dir, 'Dockerfile'), text)
+  const dir = tree({ Dockerfile: text })
   const inputs = buildInputsOf({ buildArg: ['GIVEN=1'] }, {})
   const config = { URL: 'u', MODE: 'production', GIVEN: '2' }
   const [warning] = buildWarnings(

@@ -1,15 +1,6 @@
 /** The cluster commands, against the real API over a mock cluster of three nodes. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs'
-import { tmpdir } from 'node:os'
+import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { scaleApi } from '../../src/api/cluster/scale.ts'
 import { jsonResponse } from '../../src/api/objects/json.ts'
@@ -17,12 +8,13 @@ import { FndError } from '../../src/base/errors.ts'
 import type { ScaleReport } from '../../src/status/scale.ts'
 import { ClusterFixture } from '../api/cluster-fixture.ts'
 import { type Harness, openApi, serveApi, token } from '../api/harness.ts'
+import { scratchDir } from '../files.ts'
 import { runInProcess } from './in-process.ts'
 
 const cluster = new ClusterFixture()
 let api: Harness
 let listener: Bun.Server<unknown>
-let dir: string
+const dir = scratchDir()
 let isBackupCut = false
 let hasLeader = true
 const steady: ScaleReport = {
@@ -47,7 +39,6 @@ const backups = {
 }
 
 beforeAll(async () => {
-  dir = mkdtempSync(join(tmpdir(), 'fnd-cli-cluster-'))
   const readBarrier = {
     linearize: async () => {
       if (!hasLeader) throw new FndError('no-quorum', { detail: '1 of 3' })
@@ -65,7 +56,6 @@ beforeAll(async () => {
 afterAll(async () => {
   await listener.stop(true)
   await api[Symbol.asyncDispose]()
-  rmSync(dir, { recursive: true })
 })
 beforeEach(() => {
   cluster.asked.length = 0

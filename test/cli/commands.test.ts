@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeEach, describe, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { treeMaker } from '../files.ts'
 import {
   doctorChecks,
   type FixtureServer,
@@ -12,12 +12,13 @@ import { runInProcess } from './in-process.ts'
 
 const unreachable = startUnreachableServer()
 let server: FixtureServer
+const tree = treeMaker()
 let dir: string
 const run = (args: string[]) => runInProcess(args, { server, cwd: dir })
 
 beforeEach(() => {
   server = startFixtureServer()
-  dir = mkdtempSync(join(tmpdir(), 'fnd-cli-'))
+  dir = tree()
   const app = { id: 'app1', name: 'shop', config: { REGION: 'eu' } }
   server.rows.apps.push(app, { id: 'app2', name: 'blog' })
   for (const name of ['pay', 'refund', 'cart', 'ship']) {
@@ -31,7 +32,6 @@ beforeEach(() => {
 afterAll(() => unreachable[Symbol.dispose]())
 afterEach(() => {
   server[Symbol.dispose]()
-  rmSync(dir, { recursive: true })
 })
 
 describe('lists', () => {

@@ -1,14 +1,13 @@
 import { Database } from 'bun:sqlite'
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { expect, test } from 'bun:test'
+import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { checkDataIsReadable } from '../../src/cli/service/data-version.ts'
 import { commandVersion } from '../../src/store/state/codec.ts'
 import { prepareSchema, schemaVersion } from '../../src/store/state/schema.ts'
+import { scratchDir } from '../files.ts'
 
-const root = mkdtempSync(join(tmpdir(), 'fnd-data-version-'))
-afterAll(() => rmSync(root, { recursive: true }))
+const root = scratchDir()
 
 function dataDirWith(sql: string): string {
   const dir = mkdtempSync(join(root, 'data'))

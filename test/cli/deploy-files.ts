@@ -1,20 +1,8 @@
-/** The files that a test deploys, and those that the mock server receives. */
+/** The files that the mock server receives. */
 import { expect } from 'bun:test'
-import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { extract } from 'tar-stream'
 import type { DeployServer } from './deploy-server.ts'
-
-/** Creates a fresh directory in `dir` with these files. */
-export function makeTree(dir: string, files: Readonly<Record<string, string>>): string {
-  const root = mkdtempSync(join(dir, 'tree-'))
-  for (const [path, text] of Object.entries(files)) {
-    mkdirSync(join(root, path, '..'), { recursive: true })
-    writeFileSync(join(root, path), text)
-  }
-  return root
-}
 
 interface Entry {
   readonly mode: number | undefined

@@ -1,46 +1,23 @@
 /** Deploys that need their own process: with another environment, or until a signal. */
-import {
-  afterAll,
-  beforeAll,
-  beforeEach,
-  describe,
-  expect,
-  setDefaultTimeout,
-  test,
-} from 'bun:test'
-import {
-  chmodSync,
-  cpSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs'
+import { afterAll, beforeEach, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { chmodSync, cpSync, mkdtempSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { scratchDir, treeMaker } from '../files.ts'
 import { until } from '../until.ts'
-import { makeTree, onlyBundle } from './deploy-files.ts'
-import { type DeployServer, openDeployServer } from './deploy-server.ts'
+import { onlyBundle } from './deploy-files.ts'
+import { openDeployServer } from './deploy-server.ts'
 import { bareEnv, cliBinary, lineReader, runCli, spawnCli } from './run-cli.ts'
 
 // Each test starts processes, on a machine that may be busy with others.
 setDefaultTimeout(60_000)
 
-let server: DeployServer
-let dir: string
-
-beforeAll(async () => {
-  dir = mkdtempSync(join(tmpdir(), 'fnd-cli-'))
-  server = await openDeployServer()
-})
+const server = await openDeployServer()
+const dir = scratchDir()
+const tree = treeMaker(dir)
 beforeEach(() => server.reset())
-afterAll(async () => {
-  await server.close()
-  rmSync(dir, { recursive: true })
-})
+afterAll(() => server.close())
 
-const tree = (files: Readonly<Record<string, string>>) => makeTree(dir, files)
 const run = (args: readonly string[], cwd: string) =>
   runCli(['deploy', '--no-check', ...args], { server, cwd })
 

@@ -1,36 +1,18 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
-import {
-  chmodSync,
-  linkSync,
-  mkdirSync,
-  mkdtempSync,
-  rmSync,
-  symlinkSync,
-  truncateSync,
-  writeFileSync,
-} from 'node:fs'
-import { tmpdir } from 'node:os'
+import { afterAll, beforeEach, describe, expect, test } from 'bun:test'
+import { chmodSync, linkSync, mkdirSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { makeTree, onlyBundle } from './deploy-files.ts'
-import { type DeployServer, openDeployServer } from './deploy-server.ts'
+import { treeMaker } from '../files.ts'
+import { onlyBundle } from './deploy-files.ts'
+import { openDeployServer } from './deploy-server.ts'
 import { runInProcess } from './in-process.ts'
 
-let server: DeployServer
-let dir: string
-
-beforeAll(async () => {
-  dir = mkdtempSync(join(tmpdir(), 'fnd-cli-'))
-  server = await openDeployServer()
-})
+const server = await openDeployServer()
+const tree = treeMaker()
 beforeEach(() => server.reset())
-afterAll(async () => {
-  await server.close()
-  rmSync(dir, { recursive: true })
-})
+afterAll(() => server.close())
 
 const hello = 'export default (input: unknown) => ({ hello: input })\n'
 
-const tree = (files: Readonly<Record<string, string>>) => makeTree(dir, files)
 const run = (args: readonly string[], cwd: string) =>
   runInProcess(['deploy', '--no-check', ...args], { server, cwd })
 

@@ -1,12 +1,11 @@
 /** The network is faked: requests for other hosts are recorded, and go to a node on loopback. */
-import { afterAll, afterEach, beforeEach, expect, spyOn, test } from 'bun:test'
+import { afterEach, beforeEach, expect, spyOn, test } from 'bun:test'
 import { fetchWithToken } from '../../src/cli/token-fetch.ts'
-import { openServer } from '../api/access/server.ts'
+import { serverOfFile } from '../api/access/server.ts'
 import { temporaryDir } from '../store/sample.ts'
 import { runInProcess } from './in-process.ts'
 
-const server = await openServer({ FND_PUBLIC_URL: 'http://public.test' })
-afterAll(() => server.close())
+const server = await serverOfFile({ FND_PUBLIC_URL: 'http://public.test' })
 
 const far = 'http://far.test:8080'
 const realFetch = globalThis.fetch

@@ -1,25 +1,19 @@
 /** Project files as people write them, from the text to the request of a deploy. */
 
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { expect, test } from 'bun:test'
+import { join } from 'node:path'
 import { projectDirs } from '../../src/cli/project/find.ts'
 import { loadProject } from '../../src/cli/project/load.ts'
 import { fnRequest } from '../../src/cli/project/request.ts'
 import { unreadProtectionWarnings } from '../../src/cli/project/unread.ts'
 import { expandVariables } from '../../src/cli/project/variables.ts'
 import { projectWarnings } from '../../src/cli/project/warnings.ts'
+import { treeMaker } from '../files.ts'
 
-const root = mkdtempSync(join(tmpdir(), 'fnd-yaml-'))
-afterAll(() => rmSync(root, { recursive: true }))
+const tree = treeMaker()
 
 function load(files: Record<string, string>, stage?: string) {
-  const dir = mkdtempSync(join(root, 'p'))
-  for (const [path, text] of Object.entries({ '.git/HEAD': '', ...files })) {
-    mkdirSync(dirname(join(dir, path)), { recursive: true })
-    writeFileSync(join(dir, path), text)
-  }
+  const dir = tree({ '.git/HEAD': '', ...files })
   const warnings: string[] = []
   const project = loadProject(dir, stage ? { stage } : {}, text => warnings.push(text))
   const fns = Object.fromEntries(project.fns.map(fn => [fn.name, fnRequest(fn, {}, { SET: 's' })]))
@@ -257,8 +251,7 @@ test.each([
   ['fn.yaml', 'private: false', '', 0],
   ['package.json', '{ "private": true }', '', 0],
 ])('protection in a file that is not read: %s with %j', (name, text, deployed, count) => {
-  const dir = mkdtempSync(join(root, 'p'))
-  for (const file of [name, 'f.ts']) writeFileSync(join(dir, file), text)
+  const dir = tree({ [name]: text, 'f.ts': text })
   expect(unreadProtectionWarnings(join(dir, deployed))).toHaveLength(count)
 })
 
@@ -305,9 +298,7 @@ test.each([
   ['services:\n  pay: {url: a}\nlogo:\n  image: a.png', false],
   ['services:\n  - name: web\n    image: a', false],
 ])('beside plain code, an app.yaml with %j is a project: %p', (text, isProject) => {
-  const dir = mkdtempSync(join(root, 'p'))
-  writeFileSync(join(dir, 'index.js'), 'export default () => 1')
-  writeFileSync(join(dir, 'app.yaml'), `name: a\n${text}`)
+  const dir = tree({ 'index.js': 'export default () => 1', 'app.yaml': `name: a\n${text}` })
   expect(projectDirs(dir)).toEqual(isProject ? [dir] : [])
 })
 

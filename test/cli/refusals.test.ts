@@ -1,13 +1,9 @@
 /** Commands that cannot do what was asked fail, and stored mistakes block nothing else. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { openServer, type Server } from '../api/access/server.ts'
+import { expect, test } from 'bun:test'
+import { serverOfFile } from '../api/access/server.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
 
-let server: Server
-beforeAll(async () => {
-  server = await openServer()
-})
-afterAll(() => server.close())
+const server = await serverOfFile()
 
 const code = { 'f.js': 'export default () => 1' }
 const deploy = 'deploy --no-check'

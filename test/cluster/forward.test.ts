@@ -4,6 +4,7 @@ import { FndError } from '../../src/base/errors.ts'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { type ForwardDeps, Forwarder, restampCommand } from '../../src/cluster/forward.ts'
 import { ReadConsistency } from '../../src/cluster/read-consistency.ts'
+import { codeOf } from '../failures.ts'
 import { seeded } from '../seed.ts'
 import { allCommands } from '../store/sample.ts'
 import { until } from '../until.ts'
@@ -91,13 +92,6 @@ function forwarderOf(parts: Partial<ForwardDeps>): Forwarder {
     whyLeaderless: () => new FndError('no-leader'),
     ...parts,
   })
-}
-
-async function codeOf(work: Promise<unknown>): Promise<string> {
-  return work.then(
-    () => 'none',
-    (error: FndError) => error.code,
-  )
 }
 
 test('errors say whether a retry is safe', async () => {

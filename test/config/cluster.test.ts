@@ -1,12 +1,14 @@
 /** Cluster settings: addresses, defaults and invalid values. */
 
 import { expect, test } from 'bun:test'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { formatAddress, parseAddress } from '../../src/base/parse/address.ts'
 import type { ClusterConfig } from '../../src/config/cluster.ts'
 import { type ConfigFlags, readConfig } from '../../src/config/config.ts'
+import { scratchDir } from '../files.ts'
+
+const dir = scratchDir()
 
 function clusterFrom(env: Record<string, string>, flags: ConfigFlags = {}): ClusterConfig {
   const read = readConfig(flags, env)
@@ -50,15 +52,10 @@ test('join addresses get the default peer port', () => {
 })
 
 test('the join token can be read from a file', () => {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-config-'))
-  try {
-    const path = join(dir, 'token')
-    const token = `fnd-${'A'.repeat(43)}.rkckw0.${'b'.repeat(22)}`
-    writeFileSync(path, `${token}\n`)
-    expect(clusterFrom({ FND_JOIN_TOKEN_FILE: path }).joinToken).toBe(token)
-  } finally {
-    rmSync(dir, { recursive: true })
-  }
+  const path = join(dir, 'token')
+  const token = `fnd-${'A'.repeat(43)}.rkckw0.${'b'.repeat(22)}`
+  writeFileSync(path, `${token}\n`)
+  expect(clusterFrom({ FND_JOIN_TOKEN_FILE: path }).joinToken).toBe(token)
 })
 
 test('the node name defaults to the host name', () => {

@@ -1,9 +1,10 @@
 /** Settings: their precedence, invalid values, and bounds. */
 import { describe, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type Config, type ConfigFlags, readConfig } from '../../src/config/config.ts'
+import { treeMaker } from '../files.ts'
+
+const tree = treeMaker()
 
 function configFrom(env: Record<string, string>, flags: ConfigFlags = {}): Config {
   const read = readConfig(flags, env)
@@ -116,13 +117,8 @@ describe('a setting read from a file', () => {
   const utf16 = (text: string) => Buffer.from(`\ufeff${text}`, 'utf16le')
 
   function readFromFile(name: string, bytes: string | Uint8Array) {
-    const dir = mkdtempSync(join(tmpdir(), 'fnd-config-'))
-    try {
-      writeFileSync(join(dir, 'value'), bytes)
-      return readConfig({ listen: '127.0.0.1:1' }, { [`${name}_FILE`]: join(dir, 'value') })
-    } finally {
-      rmSync(dir, { recursive: true })
-    }
+    const dir = tree({ value: bytes })
+    return readConfig({ listen: '127.0.0.1:1' }, { [`${name}_FILE`]: join(dir, 'value') })
   }
 
   test.each([

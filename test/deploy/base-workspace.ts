@@ -1,7 +1,8 @@
 import { expect } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
+import { writeFiles } from '../files.ts'
 
 export type Files = Readonly<Record<string, string | Uint8Array>>
 
@@ -22,10 +23,7 @@ export abstract class BaseWorkspace<Options> implements Disposable {
   abstract run(line: string, options?: Options): Promise<Result>
 
   write(files: Files): void {
-    for (const [name, content] of Object.entries(files)) {
-      mkdirSync(dirname(join(this.dir, name)), { recursive: true })
-      writeFileSync(join(this.dir, name), content)
-    }
+    writeFiles(this.dir, files)
   }
 
   async ok(line: string, options?: Options): Promise<string> {

@@ -1,10 +1,9 @@
 /** A project's access rules and its `.fndignore` hold, however it is deployed. */
-import { afterAll, expect, test } from 'bun:test'
-import { openServer } from '../api/access/server.ts'
+import { expect, test } from 'bun:test'
+import { serverOfFile } from '../api/access/server.ts'
 import { InProcessWorkspace } from './in-process-workspace.ts'
 
-const fnd = await openServer()
-afterAll(() => fnd.close())
+const fnd = await serverOfFile()
 
 const site = {
   'www/index.html': '',

@@ -1,6 +1,7 @@
 /** Deploys source files with the compiled command line; they may use this repository's packages. */
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { existsSync, readFileSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { writeFiles } from '../files.ts'
 import { binary, type Fnd } from './fnd.ts'
 
 const root = join(import.meta.dir, '../..')
@@ -17,10 +18,7 @@ export function examplesOf(page: string): Map<string, string> {
 /** Writes the files and runs `fnd deploy`. Resolves to the URL, or rejects with the output. */
 export async function deployFiles(fnd: Fnd, files: Files, ...args: string[]): Promise<string> {
   const cwd = join(fnd.dir, 'project')
-  for (const [path, content] of Object.entries(files)) {
-    mkdirSync(dirname(join(cwd, path)), { recursive: true })
-    writeFileSync(join(cwd, path), content)
-  }
+  writeFiles(cwd, files)
   const modules = join(cwd, 'node_modules')
   if (!existsSync(modules)) symlinkSync(join(root, 'node_modules'), modules)
   const { url } = JSON.parse(await command(fnd, 'deploy', '--json', ...args))

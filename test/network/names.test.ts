@@ -1,17 +1,12 @@
 import { expect, test } from 'bun:test'
-import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { UidRange } from '../../src/exec/process/uids.ts'
 import { namesHost, serviceNameOf } from '../../src/model/services/names.ts'
 import { stopGroupsOf } from '../../src/model/services/order.ts'
 import { hasName, updateContainerHosts, withNames } from '../../src/network/hosts-file.ts'
 import { hasLoopbackSiblings, nameAddressOf } from '../../src/network/name-address.ts'
-
-function scratch() {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-names-'))
-  return { dir, [Symbol.dispose]: () => rmSync(dir, { recursive: true }) }
-}
+import { temporaryDir } from '../store/sample.ts'
 
 test('only a single label that is no number becomes a name', () => {
   expect(['DB', 'my_db-2'].map(serviceNameOf)).toEqual(['db', 'my_db-2'])
@@ -58,8 +53,8 @@ test("a service's name replaces the same name in other lines", () => {
 })
 
 test("a container's hosts file is changed in place, unless it is huge", () => {
-  using own = scratch()
-  const path = join(own.dir, 'hosts')
+  using own = temporaryDir()
+  const path = join(own.path, 'hosts')
   writeFileSync(path, '127.0.0.1 localhost\n127.9.9.9 removed-service # fnd\n10.0.0.1 added\n')
   const { ino } = statSync(path)
   updateContainerHosts(path, new Map([['db', '127.1.2.3']]))

@@ -1,12 +1,11 @@
 /** Tests when a function runs on the host's Node, through the command line and a whole node. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { openServer } from '../api/access/server.ts'
+import { serverOfFile } from '../api/access/server.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
 
-const fnd = await openServer()
-afterAll(() => fnd.close())
+const fnd = await serverOfFile()
 
 const names = `export default () => (typeof Bun === 'undefined' ? 'node' : 'embedded') as string`
 const needsBun = `export default () => Bun.version && 'embedded'`

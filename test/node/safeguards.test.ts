@@ -1,14 +1,13 @@
 /** Safeguards that depend on how the parts of a node are connected. The services really run. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { once } from 'node:events'
-import { openServer } from '../api/access/server.ts'
+import { serverOfFile } from '../api/access/server.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
 import { freePort } from '../launcher.ts'
 import { open } from '../ports/tcp-client.ts'
 import { until } from '../until.ts'
 
-const fnd = await openServer()
-afterAll(() => fnd.close())
+const fnd = await serverOfFile()
 
 test('a release command runs after the snapshots, unless fnd abort comes first', async () => {
   let mayMigrate = Promise.resolve()

@@ -1,13 +1,12 @@
 /** Tests which runtime a web service gets and keeps, through the command line and a whole node. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { chooseRuntime } from '../../src/api/projects/runtimes.ts'
-import { openServer } from '../api/access/server.ts'
+import { serverOfFile } from '../api/access/server.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
 
-const fnd = await openServer()
-afterAll(() => fnd.close())
+const fnd = await serverOfFile()
 
 const runtime = `(process.versions.bun ? 'embedded' : 'node')`
 const server = `require('http').createServer((_, res) => res.end(${runtime})).listen(process.env.PORT)`

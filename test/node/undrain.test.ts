@@ -1,12 +1,11 @@
 /** These tests send no request to a service, because a request would start it. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import type { WireService } from '../../src/wire/services.ts'
-import { openServer } from '../api/access/server.ts'
+import { serverOfFile } from '../api/access/server.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
 import { until } from '../until.ts'
 
-const fnd = await openServer()
-afterAll(() => fnd.close())
+const fnd = await serverOfFile()
 
 /** Each process of the service holds a request to the test open, and crashes at its response. */
 function openProject() {

@@ -1,10 +1,9 @@
 /** Which times count as downtime. test/system/offsite/replaced.test.ts has real servers. */
-import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { beforeEach, expect, test } from 'bun:test'
 import { QueueHold } from '../../src/offsite/hold.ts'
+import { treeMaker } from '../files.ts'
 
+const tree = treeMaker()
 let dir = ''
 let nowMs = 0
 const member = { lead: 1 }
@@ -29,12 +28,10 @@ function passMinute(hold?: QueueHold): number {
 }
 
 beforeEach(() => {
-  dir = mkdtempSync(join(tmpdir(), 'fnd-hold-'))
+  dir = tree()
   nowMs = Date.parse('2026-01-01')
   member.lead = 1
 })
-
-afterEach(() => rmSync(dir, { recursive: true }))
 
 test('a downtime is remembered through further restarts', () => {
   const times = [passMinute(start()), passMinute(), passMinute(start())]

@@ -11,6 +11,7 @@ import { noObserver } from '../../src/raft/observer.ts'
 import type { CommittedEntry, LogStore, LogWrite, StateMachine } from '../../src/raft/ports.ts'
 import { JournaledLog } from '../../src/store/log/log.ts'
 import { noNetwork } from '../../src/store/replica.ts'
+import { codeOf } from '../failures.ts'
 import { temporaryDir } from '../store/sample.ts'
 import { until } from '../until.ts'
 
@@ -107,11 +108,6 @@ class RecordingLog implements LogStore {
 }
 
 const bytes = (value: number, length = 1) => new Uint8Array(length).fill(value)
-const code = (promise: Promise<unknown>) =>
-  promise.then(
-    () => 'ok',
-    error => (error instanceof FndError ? error.code : String(error)),
-  )
 
 async function waitUntilSettled(machine: Collector): Promise<void> {
   await until(() => machine.settled >= machine.appliedIndex)
@@ -200,7 +196,7 @@ describe('a group of one', () => {
   test('refuses proposals over its limits, and accepts them later', async () => {
     const limits = { pendingMax: 2, pendingBytesMax: 100, entryBytesMax: 80 }
     const { propose } = await openGroup(newDir(), new Collector(), limits)
-    const proposals = [60, 60, 81, 1, 1].map(size => code(propose(bytes(1, size))))
+    const proposals = [60, 60, 81, 1, 1].map(size => codeOf(propose(bytes(1, size))))
     expect(await Promise.all(proposals)).toEqual([
       'ok',
       'write-overload',
@@ -208,15 +204,15 @@ describe('a group of one', () => {
       'ok',
       'write-overload',
     ])
-    expect(await code(propose(bytes(1)))).toBe('ok')
+    expect(await codeOf(propose(bytes(1)))).toBe('ok')
   })
 
   test('finishes accepted proposals when closed, and accepts no more', async () => {
     const { group, propose, machine, log } = await openGroup(newDir())
-    const taken = code(propose(bytes(7)))
+    const taken = codeOf(propose(bytes(7)))
     while (log.writes.length === 0) await new Promise(setImmediate)
     const closing = group.close()
-    expect(await code(propose(bytes(8)))).toBe('shutting-down')
+    expect(await codeOf(propose(bytes(8)))).toBe('shutting-down')
     await closing
     expect(await taken).toBe('ok')
     expect(machine.applied).toEqual([7])
@@ -271,9 +267,9 @@ describe('failures', () => {
   test('a full disk refuses proposals, and nothing else', async () => {
     const { propose, log, machine, fatal } = await openGroup(newDir())
     log.isFull = true
-    expect(await code(propose(bytes(1)))).toBe('disk-full')
+    expect(await codeOf(propose(bytes(1)))).toBe('disk-full')
     log.isFull = false
-    expect(await code(propose(bytes(2)))).toBe('ok')
+    expect(await codeOf(propose(bytes(2)))).toBe('ok')
     expect(machine.applied).toEqual([2])
     expect(fatal).toEqual([])
   })
@@ -283,11 +279,11 @@ describe('failures', () => {
       retryMs: 20,
     })
     log.faults.push(new FndError('disk-full'), new FndError('disk-full'))
-    const logged = code(propose(bytes(1)))
+    const logged = codeOf(propose(bytes(1)))
     await until(() => log.faults.length <= 1)
-    expect(await code(propose(bytes(2)))).toBe('disk-full')
+    expect(await codeOf(propose(bytes(2)))).toBe('disk-full')
     expect(await logged).toBe('ok')
-    expect(await code(propose(bytes(3)))).toBe('ok')
+    expect(await codeOf(propose(bytes(3)))).toBe('ok')
     expect(machine.applied).toEqual([1, 3])
     expect(fatal).toEqual([])
   })
@@ -297,9 +293,9 @@ describe('failures', () => {
       batchMax: 1,
     })
     log.faults.push(new FndError('store-failed'))
-    const both = [propose(bytes(1)), propose(bytes(2))].map(code)
+    const both = [propose(bytes(1)), propose(bytes(2))].map(codeOf)
     expect(await Promise.all(both)).toEqual(['store-failed', 'store-failed'])
-    expect(await code(propose(bytes(3)))).toBe('store-failed')
+    expect(await codeOf(propose(bytes(3)))).toBe('store-failed')
     expect(fatal).toHaveLength(1)
     expect(machine.applied).toEqual([])
   })
@@ -307,18 +303,18 @@ describe('failures', () => {
   test('a failed apply is fatal', async () => {
     const { propose, machine, fatal } = await openGroup(newDir())
     machine.faults.push(new Error('bug'))
-    expect(await code(propose(bytes(1)))).toBe('store-failed')
+    expect(await codeOf(propose(bytes(1)))).toBe('store-failed')
     expect(fatal.map(error => error.message)).toEqual(['bug'])
   })
 
   test('an apply that hit a full disk is retried, and new changes are refused', async () => {
     const { propose, machine, fatal } = await openGroup(newDir(), new Collector(), { retryMs: 20 })
     machine.faults.push(new FndError('disk-full'), new FndError('disk-full'))
-    const logged = code(propose(bytes(1)))
+    const logged = codeOf(propose(bytes(1)))
     await until(() => machine.faults.length <= 1)
-    expect(await code(propose(bytes(2)))).toBe('disk-full')
+    expect(await codeOf(propose(bytes(2)))).toBe('disk-full')
     expect(await logged).toBe('ok')
-    expect(await code(propose(bytes(3)))).toBe('ok')
+    expect(await codeOf(propose(bytes(3)))).toBe('ok')
     expect(machine.applied).toEqual([1, 3])
     expect(fatal).toEqual([])
   })
@@ -330,11 +326,11 @@ describe('failures', () => {
     })
     await waitUntilSettled(machine)
     machine.settleFaults.push(new FndError('disk-full'), new FndError('disk-full'))
-    expect(await code(propose(bytes(1)))).toBe('ok')
+    expect(await codeOf(propose(bytes(1)))).toBe('ok')
     await until(() => machine.settleFaults.length <= 1)
-    expect(await code(propose(bytes(2)))).toBe('disk-full')
+    expect(await codeOf(propose(bytes(2)))).toBe('disk-full')
     await waitUntilSettled(machine)
-    expect(await code(propose(bytes(3)))).toBe('ok')
+    expect(await codeOf(propose(bytes(3)))).toBe('ok')
     expect(machine.applied).toEqual([1, 3])
     expect(fatal).toEqual([])
   })
@@ -343,10 +339,10 @@ describe('failures', () => {
     const { propose, machine, fatal } = await openGroup(newDir(), new Collector(), { settleMs: 1 })
     await waitUntilSettled(machine)
     machine.settleFaults.push(new Error('EIO'))
-    expect(await code(propose(bytes(1)))).toBe('ok')
+    expect(await codeOf(propose(bytes(1)))).toBe('ok')
     await until(() => fatal.length > 0)
     expect(fatal.map(error => error.message)).toEqual(['EIO'])
-    expect(await code(propose(bytes(2)))).toBe('store-failed')
+    expect(await codeOf(propose(bytes(2)))).toBe('store-failed')
   })
 })
 

@@ -13,17 +13,13 @@ import type {
   ReadState,
   Snapshot,
 } from '../../src/raft/core/types.ts'
+import { randomFrom } from '../random.ts'
 import { MemoryLog } from './memory-log.ts'
 
 /** Seeded PRNG (mulberry32), so that a seed determines the whole run. */
 export function randomOf(seed: number): (n: number) => number {
-  let state = seed >>> 0
-  return n => {
-    state = (state + 0x6d2b79f5) >>> 0
-    let mixed = Math.imul(state ^ (state >>> 15), state | 1)
-    mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61)
-    return Math.floor((((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32) * n)
-  }
+  const random = randomFrom(seed)
+  return n => Math.floor(random() * n)
 }
 
 export interface MemberOptions extends Partial<CoreConfig> {

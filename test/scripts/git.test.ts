@@ -1,13 +1,13 @@
 import { expect, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { readChange } from '../../scripts/testing/git.ts'
+import { scratchDir } from '../files.ts'
+
+const cwd = scratchDir()
 
 test('CI looks at the files that are not pushed, or else at those of recent commits', () => {
-  const cwd = mkdtempSync(join(tmpdir(), 'fnd-git-'))
-  using _ = { [Symbol.dispose]: () => rmSync(cwd, { recursive: true }) }
   const env = { PATH: process.env.PATH, HOME: cwd }
   const git = (line: string) => execFileSync('git', line.split(' '), { cwd, env, stdio: 'pipe' })
   const commit = (name: string) => {

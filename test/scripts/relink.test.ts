@@ -1,12 +1,11 @@
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync, symlinkSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { expect, test } from 'bun:test'
+import { mkdirSync, mkdtempSync, readdirSync, readlinkSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { $ } from 'bun'
+import { scratchDir } from '../files.ts'
 
 const root = join(import.meta.dir, '../..')
-const dir = mkdtempSync(join(tmpdir(), 'fnd-relink-'))
-afterAll(() => rmSync(dir, { recursive: true }))
+const dir = scratchDir()
 
 /** Returns the path of a command that links to `target`, beside a link `fnd` to this checkout. */
 function linkTo(target: string): string {

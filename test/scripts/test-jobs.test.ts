@@ -1,14 +1,13 @@
 /** What the runner makes of real runs of `bun test`, and what it keeps and prints of them. */
-import { afterAll, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Progress } from '../../scripts/testing/progress.ts'
 import { formatSteps } from '../../scripts/testing/report.ts'
 import { batchJob } from '../../scripts/testing/test-jobs.ts'
+import { scratchDir } from '../files.ts'
 
-const dir = mkdtempSync(join(tmpdir(), 'fnd-runner-'))
-afterAll(() => rmSync(dir, { recursive: true }))
+const dir = scratchDir()
 
 test.each([
   ['passes', "test('b', () => {})", 0],

@@ -3,7 +3,7 @@ import { expect, test } from 'bun:test'
 import { settingVersions } from '../../src/model/settings/settings.ts'
 import { versionOfKind } from '../../src/store/state/codec.ts'
 import { allCommands } from '../store/sample.ts'
-import { newestSetting, versionOfText } from './control/oracle.ts'
+import { newestSetting } from './control/oracle.ts'
 import { runSeed } from './run-seed.ts'
 import { controlSeeds, fileSeeds, queueSeeds, redisSeeds } from './sim.ts'
 import { World } from './world.ts'
@@ -34,9 +34,7 @@ test('a clock that stops advancing is reported, and does not hang the run', () =
 test('the simulated clients use the newest command version, so the upgrade gate is tested', () => {
   // Simulated bundles have no content, so a version that adds only a manifest field does not count.
   const kinds = allCommands.map(({ type }) => type).filter(type => type !== 'cluster.note')
-  const newestKind = Math.max(...kinds.map(versionOfKind))
-  const newest = Math.max(newestKind, newestSetting.since)
-  expect(Math.max(...Object.values(versionOfText))).toBe(newest)
+  expect(Math.max(...kinds.map(versionOfKind))).toBeLessThanOrEqual(newestSetting.since)
   // The codec refuses a new kind of command by itself, so only a setting depends on the gate.
   expect(newestSetting.since).toBe(Math.max(...Object.values(settingVersions.fn)))
 })

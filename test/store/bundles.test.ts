@@ -16,16 +16,13 @@ import { FndError } from '../../src/base/errors.ts'
 import type { TarHeader } from '../../src/base/streams/tar.ts'
 import { entryPath, parseManifest } from '../../src/model/manifests/manifest.ts'
 import { Bundles } from '../../src/store/bundles/bundles.ts'
+import { codeOf } from '../failures.ts'
+import { treeMaker } from '../files.ts'
 import { seeded } from '../seed.ts'
 import { type Item, inPieces, manifest, nameOf, tarOf } from './bundle-tars.ts'
 import { temporaryDir } from './sample.ts'
 
 const limits = { bytesMax: 8_000_000, filesMax: 100 }
-const code = (promise: Promise<unknown>) =>
-  promise.then(
-    () => 'ok',
-    error => (error instanceof FndError ? error.code : String(error)),
-  )
 
 const message = (promise: Promise<unknown>) =>
   promise.then(
@@ -33,12 +30,18 @@ const message = (promise: Promise<unknown>) =>
     error => (error as Error).message,
   )
 
+const tree = treeMaker()
+
+function openBundles() {
+  const dir = tree()
+  return { dir, bundles: new Bundles(dir) }
+}
+
 const namesOf = (hash: string) => [hash, `${hash}.json`, `${hash}.tar`]
 
 describe('a bundle', () => {
   test('is unpacked as it was packed, read-only', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const large = new Uint8Array(300_000).fill(7)
     const tar = await tarOf([
       [{ name: 'lib/', type: 'directory' }],
@@ -48,7 +51,7 @@ describe('a bundle', () => {
     const hash = nameOf(tar)
     const bundle = await bundles.put(hash, inPieces(tar), limits)
     expect(bundle).toEqual({
-      dir: join(dir.path, hash),
+      dir: join(dir, hash),
       manifest: { version: 1, kind: 'module', entry: 'main.js' },
     })
     const mode = (path: string) => (statSync(join(bundle.dir, path)).mode & 0o7777).toString(8)
@@ -62,15 +65,14 @@ describe('a bundle', () => {
     ])
     expect(new Uint8Array(readFileSync(join(bundle.dir, 'lib/deep/tool')))).toEqual(large)
     expect(statSync(join(bundle.dir, 'empty')).size).toBe(0)
-    expect(readdirSync(dir.path).sort()).toEqual(namesOf(hash))
+    expect(readdirSync(dir).sort()).toEqual(namesOf(hash))
     expect(bundles.get(hash)).toBe(bundle)
-    expect(new Bundles(dir.path).get(hash)).toEqual(bundle)
+    expect(new Bundles(dir).get(hash)).toEqual(bundle)
     expect(bundles.list()).toEqual([hash])
   })
 
   test('is the same however often it is stored', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const tar = await tarOf([])
     const hash = nameOf(tar)
     const puts = Array.from({ length: 8 }, (_, at) =>
@@ -78,7 +80,7 @@ describe('a bundle', () => {
     )
     const dirs = (await Promise.all(puts)).map(bundle => bundle.dir)
     expect(new Set(dirs).size).toBe(1)
-    expect(readdirSync(dir.path).sort()).toEqual(namesOf(hash))
+    expect(readdirSync(dir).sort()).toEqual(namesOf(hash))
     async function* unread() {
       yield new Uint8Array()
       throw new Error('this stream is not read')
@@ -87,16 +89,14 @@ describe('a bundle', () => {
   })
 
   test('that is missing is undefined', () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { bundles } = openBundles()
     for (const hash of ['', '..', '../x', `sha256-${'0'.repeat(64)}`, `sha256-${'0'.repeat(63)}`]) {
       expect(bundles.get(hash)).toBeUndefined()
     }
   })
 
   test('may contain internal links', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { bundles } = openBundles()
     const link = { name: 'node_modules/dates', type: 'symlink', linkname: '../packages/dates' }
     const tar = await tarOf([[link as TarHeader], ['packages/dates/x.txt', 'today']])
     const bundle = await bundles.put(nameOf(tar), inPieces(tar), limits)
@@ -104,8 +104,7 @@ describe('a bundle', () => {
   })
 
   test('of a program is marked as such, and must be executable', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { bundles } = openBundles()
     const given = { version: 1, kind: 'program', entry: './bin/run', concurrency: 4, x: 1 }
     const base: Item[] = [['fnd.json', JSON.stringify(given)]]
     const good = await tarOf([[{ name: 'bin/run', mode: 0o755 }, '#!']], base)
@@ -180,25 +179,25 @@ describe('hostile tars', () => {
     const inner = join(dir.path, 'bundles')
     const bundles = new Bundles(inner)
     const tar = await tarOf(items)
-    expect(await code(bundles.put(nameOf(tar), inPieces(tar, 50_000), limits))).toBe(expected)
+    expect(await codeOf(bundles.put(nameOf(tar), inPieces(tar, 50_000), limits))).toBe(expected)
     expect(readdirSync(inner)).toEqual([])
     expect(readdirSync(dir.path)).toEqual(['bundles'])
   })
 
   test('the wrong hash is refused', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const tar = await tarOf([])
     const wrong = `sha256-${'0'.repeat(64)}`
-    expect(await code(bundles.put(wrong, inPieces(tar), limits))).toBe('bundle-hash-mismatch')
-    expect(await code(bundles.put('sha256-XYZ', inPieces(tar), limits))).toBe('bundle-hash-invalid')
-    expect(await code(bundles.put('../x', inPieces(tar), limits))).toBe('bundle-hash-invalid')
-    expect(readdirSync(dir.path)).toEqual([])
+    expect(await codeOf(bundles.put(wrong, inPieces(tar), limits))).toBe('bundle-hash-mismatch')
+    expect(await codeOf(bundles.put('sha256-XYZ', inPieces(tar), limits))).toBe(
+      'bundle-hash-invalid',
+    )
+    expect(await codeOf(bundles.put('../x', inPieces(tar), limits))).toBe('bundle-hash-invalid')
+    expect(readdirSync(dir)).toEqual([])
   })
 
   test('an extended header of many megabytes is not read into memory', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { bundles } = openBundles()
     const header = Buffer.from((await tarOf([['x', '']], [])).subarray(0, 512))
     // A pax header that claims seven million bytes.
     header.write('x', 156)
@@ -232,28 +231,26 @@ describe('hostile tars', () => {
     )
     await fc.assert(
       fc.property(inputs, fc.integer({ min: 1, max: 2000 }), async (input, piece) => {
-        using dir = temporaryDir()
-        const bundles = new Bundles(dir.path)
-        const result = await code(bundles.put(nameOf(input), inPieces(input, piece), limits))
+        const { dir, bundles } = openBundles()
+        const result = await codeOf(bundles.put(nameOf(input), inPieces(input, piece), limits))
         // A changed content byte may still give a valid tar, with another hash.
         expect(['ok', 'bundle-invalid', 'bundle-too-large']).toContain(result)
         const left = result === 'ok' ? namesOf(nameOf(input)) : []
-        expect(readdirSync(dir.path).sort()).toEqual(left)
+        expect(readdirSync(dir).sort()).toEqual(left)
       }),
       seeded(60),
     )
   })
 
   test('a stream error is passed on, and leaves nothing', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const tar = await tarOf([])
     async function* broken() {
       yield tar.subarray(0, 700)
       throw new FndError('client-gone')
     }
-    expect(await code(bundles.put(nameOf(tar), broken(), limits))).toBe('client-gone')
-    expect(readdirSync(dir.path)).toEqual([])
+    expect(await codeOf(bundles.put(nameOf(tar), broken(), limits))).toBe('client-gone')
+    expect(readdirSync(dir)).toEqual([])
   })
 })
 
@@ -317,8 +314,7 @@ async function bytesOf(chunks: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
 
 describe('the tar', () => {
   test('is kept unchanged, readable only by fnd', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const tar = await tarOf([['large', new Uint8Array(700_000).fill(3)]])
     const hash = nameOf(tar)
     expect(bundles.tar(hash)).toBeUndefined()
@@ -326,22 +322,21 @@ describe('the tar', () => {
     const kept = bundles.tar(hash)
     expect(kept?.bytes).toBe(tar.length)
     if (kept !== undefined) expect(await bytesOf(kept.chunks)).toEqual(tar)
-    expect(statSync(join(dir.path, `${hash}.tar`)).mode & 0o777).toBe(0o600)
+    expect(statSync(join(dir, `${hash}.tar`)).mode & 0o777).toBe(0o600)
     for (const name of ['', '../x', `${hash}.tar`]) expect(bundles.tar(name)).toBeUndefined()
   })
 
   test('that an older fnd did not keep is restored by another put', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const tar = await tarOf([])
     const hash = nameOf(tar)
     await bundles.put(hash, inPieces(tar), limits)
-    rmSync(join(dir.path, `${hash}.tar`))
+    rmSync(join(dir, `${hash}.tar`))
     expect(await bundles.confirm(hash)).toBe(false)
     expect(bundles.get(hash)).toBeDefined()
     await bundles.put(hash, inPieces(tar), limits)
     expect(await bundles.confirm(hash)).toBe(true)
-    expect(readdirSync(dir.path).sort()).toEqual(namesOf(hash))
+    expect(readdirSync(dir).sort()).toEqual(namesOf(hash))
   })
 
   test('without its bundle is collected', async () => {
@@ -356,8 +351,7 @@ describe('the tar', () => {
 })
 
 test('listeners are notified of new bundles only', async () => {
-  using dir = temporaryDir()
-  const bundles = new Bundles(dir.path)
+  const { bundles } = openBundles()
   const notified: string[] = []
   const stop = bundles.onStored(hash => notified.push(hash))
   const tar = await tarOf([])
@@ -372,8 +366,7 @@ test('listeners are notified of new bundles only', async () => {
 
 describe('garbage collection', () => {
   test('removes old, unreferenced bundles', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const hashes: string[] = []
     for (const name of ['a', 'b', 'c']) {
       const tar = await tarOf([[name, name]])
@@ -382,36 +375,34 @@ describe('garbage collection', () => {
     }
     const [a = '', b = '', c = ''] = hashes
     const old = new Date(Date.now() - 3_600_000)
-    for (const hash of [a, b]) utimesSync(join(dir.path, hash), old, old)
+    for (const hash of [a, b]) utimesSync(join(dir, hash), old, old)
     expect(await bundles.collect(new Set([a]), 60_000)).toEqual([b])
     expect(bundles.get(b)).toBeUndefined()
     expect(bundles.list()).toEqual([a, c].sort())
-    expect(readdirSync(dir.path).sort()).toEqual([a, c].flatMap(namesOf).sort())
+    expect(readdirSync(dir).sort()).toEqual([a, c].flatMap(namesOf).sort())
   })
 
   test('another put resets the age of a bundle', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const tar = await tarOf([])
     const hash = nameOf(tar)
     await bundles.put(hash, inPieces(tar), limits)
     const old = new Date(Date.now() - 3_600_000)
-    utimesSync(join(dir.path, hash), old, old)
+    utimesSync(join(dir, hash), old, old)
     await bundles.put(hash, inPieces(tar), limits)
     expect(await bundles.collect(new Set(), 60_000)).toEqual([])
   })
 
   test('touch resets the age of a bundle', async () => {
-    using dir = temporaryDir()
-    const bundles = new Bundles(dir.path)
+    const { dir, bundles } = openBundles()
     const tar = await tarOf([])
     const hash = nameOf(tar)
     await bundles.put(hash, inPieces(tar), limits)
     const old = new Date(Date.now() - 3_600_000)
-    utimesSync(join(dir.path, hash), old, old)
+    utimesSync(join(dir, hash), old, old)
     expect(bundles.touch(hash)).toBe(true)
     expect(await bundles.collect(new Set(), 60_000)).toEqual([])
-    utimesSync(join(dir.path, hash), old, old)
+    utimesSync(join(dir, hash), old, old)
     expect(await bundles.collect(new Set(), 60_000)).toEqual([hash])
     expect(bundles.touch(hash)).toBe(false)
     expect(bundles.tar(hash)).toBeUndefined()

@@ -1,20 +1,15 @@
 /** Copies and rescues never mix two databases. test/system/manual/rescue.test.ts has a real one. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { chmodSync, lstatSync, readdirSync, readFileSync, renameSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { mergeInto } from '../../src/volumes/disk/merge.ts'
 import { replaceDirectory } from '../../src/volumes/disk/system.ts'
 import type { WireVolume } from '../../src/wire/volumes.ts'
-import { openServer, type Server } from '../api/access/server.ts'
+import { serverOfFile } from '../api/access/server.ts'
 import { InProcessWorkspace } from '../deploy/in-process-workspace.ts'
 
 const postgres = 'PG_VERSION global/pg_control base/5/PG_VERSION base/5/1 pg_wal/01'
-let server: Server
-
-beforeAll(async () => {
-  server = await openServer()
-})
-afterAll(() => server.close())
+const server = await serverOfFile()
 
 function filesOf(dir: string, names: string, content: string): Record<string, string> {
   return Object.fromEntries(names.split(' ').map(name => [join(dir, name), content]))

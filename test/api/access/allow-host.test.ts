@@ -1,12 +1,11 @@
 /** The network settings that a new app gets, and who may change them. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { readConfig } from '../../../src/config/config.ts'
 import type { Check } from '../../../src/health/checks.ts'
 import { describeHostRefusal, hostTargets } from '../../../src/model/network/host-access.ts'
-import { openServer } from './server.ts'
+import { serverOfFile } from './server.ts'
 
-const server = await openServer({ FND_ALLOW_HOST: ' 5432, Metadata\r' })
-afterAll(() => server.close())
+const server = await serverOfFile({ FND_ALLOW_HOST: ' 5432, Metadata\r' })
 
 const [allowHost, isolated] = ['fnd.io/allow-host', 'fnd.io/isolated']
 const defaults = { [allowHost]: '5432,metadata', [isolated]: true }

@@ -1,10 +1,10 @@
 /** A token for one app cannot take a name by which clients reach the server. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { openServer, type Server, treeOf, uploadTree } from './server.ts'
+import { beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { serverOfFile, treeOf, uploadTree } from './server.ts'
 
 setDefaultTimeout(120_000)
 
-let server: Server
+const server = await serverOfFile({ FND_DOMAIN: 'apps.example' })
 let ci: string
 let fn: { id: string; app_id: string }
 let trigger: { id: string }
@@ -18,11 +18,9 @@ const tokenWith = (name: string, fields: object) =>
   server.send(server.root, 'POST /fnd/v1/tokens', { name, role: 'deploy', app: 'shop', ...fields })
 
 beforeAll(async () => {
-  server = await openServer({ FND_DOMAIN: 'apps.example' })
   ci = await server.token('ci', 'deploy', 'shop')
   ;({ fn, trigger } = (await deploy(server.root, { host: ownHosts })).body)
 })
-afterAll(() => server.close())
 
 test.each(['fn.example', 'fn.example/t/*', '*.example.com', 'fn.apps.example', 'fn.localhost'])(
   'no route gives it the host %s',

@@ -1,12 +1,11 @@
 /** The rules for claiming a published port. The services are stopped. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { createServer } from 'node:net'
 import { freePort } from '../../launcher.ts'
-import { openServer, tarOf } from './server.ts'
+import { serverOfFile, tarOf } from './server.ts'
 
-const server = await openServer()
-afterAll(() => server.close())
+const server = await serverOfFile()
 
 const local = (port: number | string, target = 22): string => `127.0.0.1:${port}:${target}`
 

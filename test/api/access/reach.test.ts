@@ -1,11 +1,11 @@
 /** What a token for one app cannot reach, and the life of tokens and audit records. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { until } from '../../until.ts'
-import { openServer, type Server, tarOf, treeOf, uploadTree } from './server.ts'
+import { serverOfFile, tarOf, treeOf, uploadTree } from './server.ts'
 
 setDefaultTimeout(120_000)
 
-let server: Server
+const server = await serverOfFile({ FND_TRUSTED_PROXIES: '127.0.0.1', FND_DOMAIN: 'apps.example' })
 let ci: string
 let own: { id: string; app_id: string }
 let other: { id: string; app_id: string }
@@ -19,7 +19,6 @@ const deploy = (fields: object) => server.send(ci, 'POST /fnd/v1/deploys', { ...
 const enqueue = ({ id }: { id: string }) => server.send('', `POST /invoke/${id}`, 'x', detached)
 
 beforeAll(async () => {
-  server = await openServer({ FND_TRUSTED_PROXIES: '127.0.0.1', FND_DOMAIN: 'apps.example' })
   ci = await server.token('ci', 'deploy', 'shop')
   await server.ok(`PUT /fnd/v1/bundles/${otherTar.hash}`, otherTar.bytes)
   const host = ['rival.example', '*.tenants.example', 'one.sites.example']
@@ -28,7 +27,6 @@ beforeAll(async () => {
   await server.ok(`PUT /fnd/v1/bundles/${ownTar.hash}`, ownTar.bytes, {}, ci)
   own = (await deploy({ annotations: paused })).body.fn
 })
-afterAll(() => server.close())
 
 describe('a token for one app', () => {
   test.each(['on-success', 'on-failure'])('cannot send results to another by %s', async name => {

@@ -1,15 +1,14 @@
 /** Revoking a token ends the tokens that were made with it. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { noticesPreference } from '../../../src/model/warnings/notices.ts'
 import { encodeCommand } from '../../../src/store/state/codec.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
 import { aToken } from '../../store/sample.ts'
-import { openServer } from './server.ts'
+import { serverOfFile } from './server.ts'
 
-const server = await openServer()
-afterAll(() => server.close())
+const server = await serverOfFile()
 
 const create = async (name: string, by = server.root): Promise<string> =>
   (await server.ok('POST /fnd/v1/tokens', { name, role: 'admin' }, {}, by)).token

@@ -1,16 +1,11 @@
 /** Rotation of the admin token, and the routes of join tokens, on one node. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import jwt from 'jsonwebtoken'
 import { until } from '../../until.ts'
-import { openServer, type Server } from './server.ts'
+import { serverOfFile } from './server.ts'
 
-let server: Server
-let admin: string
-beforeAll(async () => {
-  server = await openServer()
-  admin = server.root
-})
-afterAll(() => server.close())
+const server = await serverOfFile()
+let admin = server.root
 
 const rotateLine = 'POST /fnd/v1/rotate/admin-token'
 const ok = (line: string, body?: object) => server.ok(line, body, {}, admin)

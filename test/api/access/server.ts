@@ -1,5 +1,6 @@
 /** A whole node in this process, with requests by any token. */
 
+import { afterAll } from 'bun:test'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -49,6 +50,13 @@ export async function openServer(env: Record<string, string> = {}) {
       if (faults.all.length > 0) throw new Error(`fnd met a bug: ${Bun.inspect(faults.all)}`)
     },
   }
+}
+
+/** Opens a node until the file's last test has run. */
+export async function serverOfFile(env: Record<string, string> = {}): Promise<Server> {
+  const server = await openServer(env)
+  afterAll(() => server.close())
+  return server
 }
 
 export type Client = ReturnType<typeof clientOf>

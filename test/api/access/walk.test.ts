@@ -1,11 +1,11 @@
 /** Every route, with every role, inside and outside the token's app. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { Elysia } from 'elysia'
 import { adminRoutes } from '../../../src/wire/routes.ts'
 import { openApi } from '../harness.ts'
 import { type Sample, samples } from './routes.ts'
 import { createSampleApps, type SampleApps, usesUp } from './sample-apps.ts'
-import { openServer, type Server } from './server.ts'
+import { serverOfFile } from './server.ts'
 
 setDefaultTimeout(120_000)
 
@@ -52,16 +52,14 @@ const prerequisites: readonly (readonly [RegExp, string])[] = [
   [/^(?!PUT).*\/webhook/, 'PUT /fnd/v1/webhook'],
 ]
 
-let server: Server
+const server = await serverOfFile()
 const tokens = new Map<string, string>()
 let sampleApps: SampleApps
 
 beforeAll(async () => {
-  server = await openServer()
   for (const { name, role, app } of callers) tokens.set(name, await server.token(name, role, app))
   sampleApps = await createSampleApps(server)
 })
-afterAll(() => server.close())
 
 function refusalOf([, access]: Sample, caller: (typeof callers)[number], app: string) {
   const [need = '', reach] = access.split(' ')

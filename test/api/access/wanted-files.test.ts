@@ -1,10 +1,9 @@
 /** A deploy also names the mounted files of its later steps, which a synced volume then gets. */
 
-import { afterAll, expect, test } from 'bun:test'
-import { openServer, treeOf, uploadTree } from './server.ts'
+import { expect, test } from 'bun:test'
+import { serverOfFile, treeOf, uploadTree } from './server.ts'
 
-const fnd = await openServer()
-afterAll(() => fnd.close())
+const fnd = await serverOfFile()
 
 async function upload(token: string, page: string): Promise<string> {
   const mounts = [{ target: '/site', isReadOnly: false, volume: 'site' }]

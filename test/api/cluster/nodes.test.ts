@@ -1,15 +1,11 @@
 /** The cluster resources: their JSON, their errors, and that each action reaches the cluster. */
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
+import { beforeEach, describe, expect, test } from 'bun:test'
 import { ClusterFixture } from '../cluster-fixture.ts'
-import { type Harness, openApi } from '../harness.ts'
+import { apiOfFile } from '../harness.ts'
 
 const cluster = new ClusterFixture()
-let api: Harness
+const api = await apiOfFile({ cluster })
 
-beforeAll(async () => {
-  api = await openApi({ cluster })
-})
-afterAll(() => api[Symbol.asyncDispose]())
 beforeEach(() => {
   cluster.asked.length = 0
   cluster.states.clear()

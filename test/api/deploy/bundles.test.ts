@@ -1,13 +1,9 @@
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { createHash } from 'node:crypto'
 import { pack } from 'tar-stream'
-import { type Harness, openApi } from '../harness.ts'
+import { apiOfFile } from '../harness.ts'
 
-let api: Harness
-beforeAll(async () => {
-  api = await openApi({ env: { FND_MAX_BUNDLE_SIZE: '100000' } })
-})
-afterAll(() => api[Symbol.asyncDispose]())
+const api = await apiOfFile({ env: { FND_MAX_BUNDLE_SIZE: '100000' } })
 
 interface Archive {
   readonly bytes: Uint8Array<ArrayBuffer>

@@ -1,17 +1,8 @@
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { type Harness, openApi } from '../harness.ts'
+import { describe, expect, test } from 'bun:test'
+import { apiOfFile } from '../harness.ts'
 
-let api: Harness
-let appId: string
-
-beforeAll(async () => {
-  api = await openApi()
-  appId = (await api.call('POST', '/v2/apps', { name: 'shop' })).body.id
-})
-
-afterAll(async () => {
-  await api[Symbol.asyncDispose]()
-})
+const api = await apiOfFile()
+const appId = (await api.call('POST', '/v2/apps', { name: 'shop' })).body.id
 
 const pathOf = (host: string, app = appId) => `/fnd/v1/apps/${app}/registries/${host}`
 const login = { username: 'ada', password: 'secret-text' }

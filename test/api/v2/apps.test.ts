@@ -1,12 +1,8 @@
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { describe, expect, test } from 'bun:test'
 import { ownCommandVersion } from '../../../src/store/state/codec.ts'
-import { type Harness, openApi } from '../harness.ts'
+import { apiOfFile, openApi } from '../harness.ts'
 
-let api: Harness
-beforeAll(async () => {
-  api = await openApi()
-})
-afterAll(() => api[Symbol.asyncDispose]())
+const api = await apiOfFile()
 
 const zeroTime = '0001-01-01T00:00:00.000Z'
 let count = 0

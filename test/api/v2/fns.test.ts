@@ -1,16 +1,14 @@
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { beforeAll, describe, expect, test } from 'bun:test'
 import { commandVersion } from '../../../src/store/state/codec.ts'
-import { type Harness, openApi } from '../harness.ts'
+import { apiOfFile, openApi } from '../harness.ts'
 
-let api: Harness
+const api = await apiOfFile()
 let appId: string
 beforeAll(async () => {
-  api = await openApi()
   const app = { name: 'app', shape: 'GENERIC_ARM' }
   appId = (await api.call('POST', '/v2/apps', app)).body.id
 })
 beforeAll(() => api.store.state.propose({ type: 'cluster.version', version: commandVersion }))
-afterAll(() => api[Symbol.asyncDispose]())
 
 let count = 0
 const valid = (fields: object = {}) => ({

@@ -1,7 +1,7 @@
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { type Harness, openApi } from '../harness.ts'
+import { beforeAll, describe, expect, test } from 'bun:test'
+import { apiOfFile } from '../harness.ts'
 
-let api: Harness
+const api = await apiOfFile()
 let appId: string
 let fnId: string
 let otherFnId: string
@@ -12,14 +12,12 @@ async function fnIn(app: string, name: string): Promise<string> {
 }
 
 beforeAll(async () => {
-  api = await openApi()
   appId = (await api.call('POST', '/v2/apps', { name: 'app' })).body.id
   const foreignId = (await api.call('POST', '/v2/apps', { name: 'foreign' })).body.id
   fnId = await fnIn(appId, 'one')
   otherFnId = await fnIn(appId, 'two')
   foreignFnId = await fnIn(foreignId, 'three')
 })
-afterAll(() => api[Symbol.asyncDispose]())
 
 let count = 0
 const valid = (fields: object = {}) => {

@@ -2,16 +2,13 @@
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { bundleModule } from '../../../src/bundler/bundle.ts'
-import { BaseWorkspace, type Files } from '../../deploy/base-workspace.ts'
+import { type Files, treeMaker } from '../../files.ts'
 
-class Project extends BaseWorkspace<never> {
-  run = () => Promise.reject(new Error('a project runs no commands'))
-}
+const tree = treeMaker()
 
 /** The first file is the entry. */
 function supportOf(files: Files) {
-  using project = new Project(files)
-  const entry = join(project.dir, Object.keys(files)[0] ?? '')
+  const entry = join(tree(files), Object.keys(files)[0] ?? '')
   return bundleModule(entry, { supportsNode: true }).manifest.node
 }
 
@@ -46,24 +43,24 @@ test.each<[string, Files]>([
 ])('%s needs the loader', (_, files) => expect(supportOf(files)).toEqual({ needsLoader: true }))
 
 test('other TypeScript becomes CommonJS, and brings the builds that it then loads', () => {
-  using project = new Project({
+  const dir = tree({
     'a.ts': `import { b } from 'both'; export default async () => await b`,
     'node_modules/both/package.json': '{"exports":{"import":"./b.mjs","require":"./b.cjs"}}',
     'node_modules/both/b.mjs': '',
     'node_modules/both/b.cjs': '',
   })
-  const { manifest, files } = bundleModule(join(project.dir, 'a.ts'), { supportsNode: true })
+  const { manifest, files } = bundleModule(join(dir, 'a.ts'), { supportsNode: true })
   expect(manifest.node).toEqual({ needsLoader: true, commonJs: true })
   expect(files.map(({ path }) => path)).toContain('node_modules/both/b.cjs')
 })
 
 test("the start script's flags that change Node's behaviour are reported", () => {
   const start = 'node --conditions=prod --enable-source-maps --expose-gc a.js'
-  using project = new Project({
+  const dir = tree({
     'a.js': '',
     'package.json': JSON.stringify({ scripts: { start } }),
   })
-  expect(bundleModule(join(project.dir, 'a.js')).notes?.join()).toContain(
+  expect(bundleModule(join(dir, 'a.js')).notes?.join()).toContain(
     'ignored in the start script: --conditions, --expose-gc;',
   )
 })

@@ -1,20 +1,16 @@
 /** Tests what a deploy infers from the way a handler uses its request. */
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { expect, test } from 'bun:test'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { bundleModule } from '../../../src/bundler/bundle.ts'
+import { scratchDir, treeMaker, writeFiles } from '../../files.ts'
 
-const dir = mkdtempSync(join(tmpdir(), 'fnd-use-'))
-mkdirSync(join(dir, 'node_modules/kit'), { recursive: true })
-writeFileSync(join(dir, 'node_modules/kit/index.js'), '')
-afterAll(() => rmSync(dir, { recursive: true }))
+const dir = scratchDir()
+const tree = treeMaker(dir)
+writeFiles(dir, { 'node_modules/kit/index.js': '' })
 
 function manifestOf(main: string, lib = '') {
-  const root = mkdtempSync(join(dir, 'project-'))
-  writeFileSync(join(root, 'main.ts'), main)
-  writeFileSync(join(root, 'lib.ts'), lib)
-  return bundleModule(join(root, 'main.ts')).manifest
+  return bundleModule(join(tree({ 'main.ts': main, 'lib.ts': lib }), 'main.ts')).manifest
 }
 
 const worker = (body: string) => `import kit from 'kit'
@@ -128,10 +124,10 @@ test("only code that names Cloudflare's headers gets their handling", () => {
 })
 
 test("with a wrangler file, a package may name Cloudflare's headers", () => {
-  const root = mkdtempSync(join(dir, 'project-'))
-  mkdirSync(join(root, 'node_modules/kit'), { recursive: true })
-  writeFileSync(join(root, 'node_modules/kit/index.js'), `export default 'cf-connecting-ip'`)
-  writeFileSync(join(root, 'main.ts'), worker('return kit'))
+  const root = tree({
+    'node_modules/kit/index.js': `export default 'cf-connecting-ip'`,
+    'main.ts': worker('return kit'),
+  })
   expect(bundleModule(join(root, 'main.ts')).manifest.connectingIp).toBeUndefined()
   writeFileSync(join(root, 'wrangler.toml'), 'main = "main.ts"')
   expect(bundleModule(join(root, 'main.ts')).manifest.connectingIp).toBe(true)

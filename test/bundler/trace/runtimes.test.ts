@@ -1,23 +1,11 @@
 /** Tests what a function's bundle has for each runtime on which it may run. */
-import { afterAll, describe, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { describe, expect, test } from 'bun:test'
+import { symlinkSync } from 'node:fs'
+import { join } from 'node:path'
 import { type BundleContent, bundleModule } from '../../../src/bundler/bundle.ts'
-import { temporaryDir } from '../../store/sample.ts'
+import { type Files, treeMaker } from '../../files.ts'
 
-const dir = temporaryDir()
-afterAll(() => dir[Symbol.dispose]())
-
-type Files = Readonly<Record<string, string | Uint8Array>>
-
-function tree(files: Files): string {
-  const root = mkdtempSync(join(dir.path, 'tree-'))
-  for (const [path, content] of Object.entries(files)) {
-    mkdirSync(dirname(join(root, path)), { recursive: true })
-    writeFileSync(join(root, path), content)
-  }
-  return root
-}
+const tree = treeMaker()
 
 describe('files for Node', () => {
   const bundleOf = (files: Files) => bundleModule(join(tree(files), 'main.mjs'))

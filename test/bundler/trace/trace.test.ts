@@ -1,8 +1,7 @@
 /** Tests which files of a project go into its bundle, and at which paths. */
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { describe, expect, test } from 'bun:test'
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import {
   type BundleContent,
   bundleModule,
@@ -10,23 +9,9 @@ import {
   type FunctionContent,
 } from '../../../src/bundler/bundle.ts'
 import { findEntryFile } from '../../../src/bundler/entry.ts'
+import { type Files, treeMaker } from '../../files.ts'
 
-let dir: string
-beforeAll(() => {
-  dir = realpathSync(mkdtempSync(join(tmpdir(), 'fnd-trace-')))
-})
-afterAll(() => rmSync(dir, { recursive: true }))
-
-type Files = Readonly<Record<string, string | Uint8Array>>
-
-function tree(files: Files): string {
-  const root = mkdtempSync(join(dir, 'tree-'))
-  for (const [path, content] of Object.entries(files)) {
-    mkdirSync(dirname(join(root, path)), { recursive: true })
-    writeFileSync(join(root, path), content)
-  }
-  return root
-}
+const tree = treeMaker()
 
 const pathsOf = (content: BundleContent) => content.files.map(file => file.path).sort()
 

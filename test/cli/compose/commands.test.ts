@@ -1,12 +1,12 @@
 /** What the commands do with Compose files before anything needs Docker. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { expect, test } from 'bun:test'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { currentPinOf } from '../../../src/cli/deploy/plan/current-pin.ts'
 import { fnRequest } from '../../../src/cli/project/request.ts'
 import type { WireFn } from '../../../src/wire/objects.ts'
-import { openServer, type Server } from '../../api/access/server.ts'
+import { serverOfFile } from '../../api/access/server.ts'
+import { treeMaker } from '../../files.ts'
 import { runInProcess } from '../in-process.ts'
 import { withWeb } from './read.ts'
 
@@ -20,16 +20,8 @@ services:
   '.env': 'WEB=80\nKEY=hidden',
   'other.env': 'KEY\nN=9\nWEB=8$N',
 }
-const cwd = mkdtempSync(join(tmpdir(), 'fnd-compose-'))
-let server: Server
-beforeAll(async () => {
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text)
-  server = await openServer()
-})
-afterAll(async () => {
-  await server.close()
-  rmSync(cwd, { recursive: true })
-})
+const cwd = treeMaker()(files)
+const server = await serverOfFile()
 
 const run = (line: string) =>
   runInProcess(line.split(' '), { cwd, server: { url: server.url, token: server.root } })

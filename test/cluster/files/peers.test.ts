@@ -4,12 +4,12 @@ import { afterEach, expect, test } from 'bun:test'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import pino from 'pino'
-import { FndError } from '../../../src/base/errors.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { bundleKind, ReplicatedBundles } from '../../../src/cluster/files/bundles.ts'
 import { FileReplicator } from '../../../src/cluster/files/replicator.ts'
 import { createCa } from '../../../src/cluster/join/certificates.ts'
 import { Bundles } from '../../../src/store/bundles/bundles.ts'
+import { codeOf } from '../../failures.ts'
 import { temporaryDir } from '../../store/sample.ts'
 import { until } from '../../until.ts'
 import { introduce, isConnectedToAll, startPeer, stopAll, type TestPeer } from '../harness.ts'
@@ -84,20 +84,15 @@ test('a large bundle is copied intact to a majority, and to nodes that lack it',
 test('refusals and missing bundles are reported with their own errors', async () => {
   const { node, nodes } = await startNodes(3, 3000)
   const { hash, stream } = await sample('a')
-  const code = (promise: Promise<unknown>) =>
-    promise.then(
-      () => 'ok',
-      error => (error instanceof FndError ? error.code : String(error)),
-    )
-  expect(await code(node(1).spread.ensure(hash))).toBe('bundle-not-found')
+  expect(await codeOf(node(1).spread.ensure(hash))).toBe('bundle-not-found')
   node(3).peer.peers.stop()
-  expect(await code(node(1).spread.ensure(hash))).toBe('bundle-unreachable')
+  expect(await codeOf(node(1).spread.ensure(hash))).toBe('bundle-unreachable')
   await node(2).bundles.put(hash, stream(), limits)
-  expect(await code(node(1).spread.ensure(hash))).toBe('ok')
-  expect(await code(node(1).spread.put(hash, stream(), limits))).toBe('ok')
+  expect(await codeOf(node(1).spread.ensure(hash))).toBe('ok')
+  expect(await codeOf(node(1).spread.put(hash, stream(), limits))).toBe('ok')
   node(2).peer.peers.stop()
   const other = await sample('b')
-  expect(await code(node(1).spread.put(other.hash, other.stream(), limits))).toBe('no-quorum')
+  expect(await codeOf(node(1).spread.put(other.hash, other.stream(), limits))).toBe('no-quorum')
   expect(nodes.flatMap(({ peer }) => peer.bugs)).toEqual([])
 })
 

@@ -3,30 +3,18 @@ import { createPublicKey, generateKeyPairSync, X509Certificate } from 'node:cryp
 import { readdirSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { StartError } from '../../../src/base/errors.ts'
-import { ClusterCa, removeClusterFiles, writeClusterFiles } from '../../../src/cluster/join/ca.ts'
+import { removeClusterFiles, writeClusterFiles } from '../../../src/cluster/join/ca.ts'
 import { mintToken, parseToken, validateJoinToken } from '../../../src/cluster/join/token.ts'
 import { isSignedAndValid, peerNameOf } from '../../../src/cluster/link/identity.ts'
 import { until } from '../../until.ts'
-import { createFirstCa, tempDir } from './harness.ts'
+import { createFirstCa, openCa, tempDir } from './harness.ts'
 
 const dayMs = 24 * 60 * 60 * 1000
-
-function openAt(dataDir: string, more: Partial<Parameters<typeof ClusterCa.open>[0]> = {}) {
-  const wallMs = () => Date.now()
-  return ClusterCa.open({
-    dataDir,
-    clusterId: 'test',
-    nodeId: 1,
-    wallMs,
-    isFirst: true,
-    ...more,
-  })
-}
 
 describe('the cluster CA', () => {
   test('is stored in owner-only files, with no other files left', async () => {
     const dataDir = tempDir()
-    await openAt(dataDir)
+    await openCa(dataDir)
     const dir = join(dataDir, 'cluster')
     expect(readdirSync(dir).sort()).toEqual(['ca.crt', 'ca.key', 'node.crt', 'node.key'])
     for (const name of readdirSync(dir)) {
@@ -37,8 +25,8 @@ describe('the cluster CA', () => {
 
   test('and the node certificate are unchanged after a restart', async () => {
     const dataDir = tempDir()
-    const first = await openAt(dataDir)
-    const second = await openAt(dataDir, { isFirst: false })
+    const first = await openCa(dataDir)
+    const second = await openCa(dataDir, { isFirst: false })
     expect(second.credentials).toEqual(first.credentials)
     expect(second.pair).toEqual(first.pair)
   })
@@ -46,14 +34,14 @@ describe('the cluster CA', () => {
   test('is completed after a crash during the first start', async () => {
     for (const part of ['ca.crt', 'ca.key', 'node.crt', 'node.key']) {
       const dataDir = tempDir()
-      await openAt(dataDir)
+      await openCa(dataDir)
       const dir = join(dataDir, 'cluster')
       for (const name of readdirSync(dir)) if (name !== part) rmSync(join(dir, name))
-      const { pair, credentials } = await openAt(dataDir)
+      const { pair, credentials } = await openCa(dataDir)
       const caCertificate = new X509Certificate(pair.certificate)
       const certificate = new X509Certificate(credentials.certificate ?? '')
       expect(isSignedAndValid(certificate, caCertificate, Date.now())).toBe(true)
-      expect((await openAt(dataDir)).credentials).toEqual(credentials)
+      expect((await openCa(dataDir)).credentials).toEqual(credentials)
     }
   })
 
@@ -69,22 +57,22 @@ describe('the cluster CA', () => {
 
   test('is refused at startup if it is missing or from another cluster', async () => {
     const dataDir = tempDir()
-    await openAt(dataDir)
-    await expect(openAt(dataDir, { clusterId: 'other' })).rejects.toThrow(
+    await openCa(dataDir)
+    await expect(openCa(dataDir, { clusterId: 'other' })).rejects.toThrow(
       'of a different cluster than other',
     )
     await removeClusterFiles(dataDir)
-    const opening = openAt(dataDir, { isFirst: false })
+    const opening = openCa(dataDir, { isFirst: false })
     await expect(opening).rejects.toThrow(StartError)
     await expect(opening).rejects.toThrow('join again')
   })
 
   test('is refused at startup if its two files do not match', async () => {
     const dataDir = tempDir()
-    await openAt(dataDir)
+    await openCa(dataDir)
     const other = await createFirstCa()
     await writeClusterFiles(dataDir, { authorityKey: other.pair.key })
-    await expect(openAt(dataDir)).rejects.toThrow('do not match')
+    await expect(openCa(dataDir)).rejects.toThrow('do not match')
   })
 
   test('signs only P-256 keys', async () => {
@@ -97,20 +85,20 @@ describe('the cluster CA', () => {
 
 test.each(['ca.key', 'ca.crt'])('a cut %s is refused with a remedy', async name => {
   const dataDir = tempDir()
-  await openAt(dataDir)
+  await openCa(dataDir)
   truncateSync(join(dataDir, 'cluster', name), 100)
-  await expect(openAt(dataDir, { isFirst: false })).rejects.toThrow(/damaged. Copy both/)
-  await expect(openAt(dataDir)).rejects.toThrow(/ca.crt and ca.key .*damaged.*delete both/)
+  await expect(openCa(dataDir, { isFirst: false })).rejects.toThrow(/damaged. Copy both/)
+  await expect(openCa(dataDir)).rejects.toThrow(/ca.crt and ca.key .*damaged.*delete both/)
   for (const file of ['ca.key', 'ca.crt']) rmSync(join(dataDir, 'cluster', file))
-  await openAt(dataDir)
+  await openCa(dataDir)
 })
 
 describe('a node certificate is renewed', () => {
   const fresh = async (change: (dir: string, dataDir: string) => void | Promise<void>) => {
     const dataDir = tempDir()
-    const before = await openAt(dataDir)
+    const before = await openCa(dataDir)
     await change(join(dataDir, 'cluster'), dataDir)
-    const after = await openAt(dataDir, { isFirst: false })
+    const after = await openCa(dataDir, { isFirst: false })
     expect(after.pair).toEqual(before.pair)
     expect(after.credentials.certificate).not.toBe(before.credentials.certificate)
     const certificate = new X509Certificate(after.credentials.certificate ?? '')
@@ -134,19 +122,19 @@ describe('a node certificate is renewed', () => {
 
   test('when it belongs to another node', () =>
     fresh(async (_dir, dataDir) => {
-      await openAt(dataDir, { nodeId: 7 })
+      await openCa(dataDir, { nodeId: 7 })
     }))
 
   test('when it has expired', () =>
     fresh(async (dir, dataDir) => {
       rmSync(`${dir}/node.crt`)
-      await openAt(dataDir, { lifetimeMs: -1000 }).then(ca => ca.stop())
+      await openCa(dataDir, { lifetimeMs: -1000 }).then(ca => ca.stop())
     }))
 
   test('at two thirds of its lifetime, and saved before it is used', async () => {
     const dataDir = tempDir()
     let nowMs = Date.now()
-    const ca = await openAt(dataDir, { lifetimeMs: 3000, wallMs: () => nowMs })
+    const ca = await openCa(dataDir, { lifetimeMs: 3000, wallMs: () => nowMs })
     const before = ca.credentials
     const renewed: unknown[] = []
     const errors: unknown[] = []
@@ -170,7 +158,7 @@ describe('a node certificate is renewed', () => {
   test('a failed renewal is reported and retried', async () => {
     const dataDir = tempDir()
     let nowMs = Date.now()
-    const ca = await openAt(dataDir, { lifetimeMs: 1500, wallMs: () => nowMs })
+    const ca = await openCa(dataDir, { lifetimeMs: 1500, wallMs: () => nowMs })
     const dir = join(dataDir, 'cluster')
     rmSync(dir, { recursive: true })
     writeFileSync(dir, 'in the way')

@@ -32,9 +32,13 @@ export function tempDir(): string {
   return mkdtempSync(join(tmpdir(), 'fnd-cluster-'))
 }
 
-export async function createFirstCa(clusterId = 'test', nodeId = 1): Promise<ClusterCa> {
-  const wallMs = () => Date.now()
-  return await ClusterCa.open({ dataDir: tempDir(), clusterId, nodeId, wallMs, isFirst: true })
+export function openCa(dataDir: string, more: Partial<Parameters<typeof ClusterCa.open>[0]> = {}) {
+  const first = { clusterId: 'test', nodeId: 1, wallMs: () => Date.now(), isFirst: true }
+  return ClusterCa.open({ dataDir, ...first, ...more })
+}
+
+export function createFirstCa(clusterId = 'test', nodeId = 1): Promise<ClusterCa> {
+  return openCa(tempDir(), { clusterId, nodeId })
 }
 
 export async function startMember(settings: MemberSettings = {}): Promise<JoinMember> {

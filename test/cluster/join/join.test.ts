@@ -4,6 +4,7 @@ import { FndError } from '../../../src/base/errors.ts'
 import { joinCluster } from '../../../src/cluster/join/client.ts'
 import { mintToken } from '../../../src/cluster/join/token.ts'
 import { peerNameOf } from '../../../src/cluster/link/identity.ts'
+import { failureOf } from '../../failures.ts'
 import {
   createFirstCa,
   type JoinMember,
@@ -22,15 +23,6 @@ async function member(settings: MemberSettings = {}): Promise<JoinMember> {
   const started = await startMember(settings)
   running.push(started)
   return started
-}
-
-async function refusalOf(promise: Promise<unknown>): Promise<FndError> {
-  const error = await promise.then(
-    () => undefined,
-    cause => cause,
-  )
-  expect(error).toBeInstanceOf(FndError)
-  return error as FndError
 }
 
 const inAnHour = () => Date.now() + 3_600_000
@@ -103,7 +95,7 @@ describe('a join fails', () => {
     const first = await member()
     const other = await createFirstCa('other')
     const token = mintToken(other.pair, inAnHour())
-    const error = await refusalOf(joinCluster(joinOptions([first.peers.port], { token })))
+    const error = await failureOf(joinCluster(joinOptions([first.peers.port], { token })))
     expect(error.code).toBe('join-refused')
     expect(error.message).toContain('a different cluster than the join token')
     expect(first.requests).toEqual([])
@@ -124,7 +116,7 @@ describe('a join fails', () => {
       ['fnd-x', 'not a join token'],
     ] as const
     for (const [token, sentence] of cases) {
-      const error = await refusalOf(joinCluster(joinOptions([port], { token })))
+      const error = await failureOf(joinCluster(joinOptions([port], { token })))
       expect(error.code).toBe('join-refused')
       expect(error.message).toContain(sentence)
     }
@@ -139,7 +131,7 @@ describe('a join fails', () => {
       [-45_000, 'behind'],
     ] as const) {
       const wallMs = () => Date.now() + shiftMs
-      const error = await refusalOf(joinCluster(joinOptions([first.peers.port], { token, wallMs })))
+      const error = await failureOf(joinCluster(joinOptions([first.peers.port], { token, wallMs })))
       expect(error.message).toMatch(new RegExp(`clock is 4\\d s ${word}.*Synchronize`))
     }
   })
@@ -149,13 +141,13 @@ describe('a join fails', () => {
       throw new FndError('app-exists', { detail: 'x' })
     }
     const first = await member({ join: { propose } })
-    const error = await refusalOf(joinCluster(joinOptions([first.peers.port])))
+    const error = await failureOf(joinCluster(joinOptions([first.peers.port])))
     expect(error.message).toBe('The cluster refused this node: App already exists: x.')
   })
 
   test('at the HTTP port, with the reason', async () => {
     const server = Bun.serve({ port: 0, fetch: () => new Response('') })
-    const error = await refusalOf(joinCluster(joinOptions([server.port ?? 0])))
+    const error = await failureOf(joinCluster(joinOptions([server.port ?? 0])))
     expect(error.code).toBe('join-refused')
     expect(error.message).toContain('perhaps its HTTP port')
     await server.stop(true)
@@ -163,7 +155,7 @@ describe('a join fails', () => {
 
   test('with an invalid request, naming the field', async () => {
     const first = await member()
-    const error = await refusalOf(joinCluster(joinOptions([first.peers.port], { name: 'a\nb' })))
+    const error = await failureOf(joinCluster(joinOptions([first.peers.port], { name: 'a\nb' })))
     expect(error.message).toContain('name is not 1 to 255 printable characters')
   })
 
@@ -171,7 +163,7 @@ describe('a join fails', () => {
     const gone = await member()
     gone.stop()
     const options = joinOptions([gone.peers.port], { timeoutMs: 300 })
-    const error = await refusalOf(joinCluster(options))
+    const error = await failureOf(joinCluster(options))
     expect(error.code).toBe('join-unreachable')
     expect(error.message).toContain('connection refused')
   })

@@ -4,6 +4,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { FndError } from '../../../src/base/errors.ts'
 import { createCa } from '../../../src/cluster/join/certificates.ts'
 import { connectTls } from '../../../src/cluster/link/transport.ts'
+import { failureOf } from '../../failures.ts'
 import { until } from '../../until.ts'
 import {
   credentialsOf,
@@ -29,15 +30,6 @@ async function pair(settings: Parameters<typeof startCluster>[1] = {}): Promise<
   const { all } = await startCluster(2, settings)
   running = all
   return all as unknown as Pair
-}
-
-async function failureOf(promise: Promise<unknown>): Promise<FndError> {
-  const error = await promise.then(
-    () => undefined,
-    cause => cause,
-  )
-  expect(error).toBeInstanceOf(FndError)
-  return error as FndError
 }
 
 describe('messages', () => {

@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test } from 'bun:test'
 import { FndError } from '../../../src/base/errors.ts'
 import type { PeerHandlers } from '../../../src/cluster/link/types.ts'
+import { failureOf } from '../../failures.ts'
 import { until } from '../../until.ts'
 import { startCluster, stopAll, type TestPeer } from '../harness.ts'
 
@@ -15,15 +16,6 @@ async function pair(handlers: Partial<PeerHandlers>): Promise<readonly [TestPeer
   const { all } = await startCluster(2, { handlers })
   running = all
   return all as unknown as readonly [TestPeer, TestPeer]
-}
-
-async function failureOf(promise: Promise<unknown>): Promise<FndError> {
-  const error = await promise.then(
-    () => undefined,
-    cause => cause,
-  )
-  expect(error).toBeInstanceOf(FndError)
-  return error as FndError
 }
 
 const mib = 1024 * 1024

@@ -1,7 +1,7 @@
 /** Tests operator requests to any node, and what the leader does on its own. */
 
 import { expect, test } from 'bun:test'
-import type { ErrorCode } from '../../../src/base/errors.ts'
+import { codeOf } from '../../failures.ts'
 import { until } from '../../until.ts'
 import { World } from './members-world.ts'
 
@@ -11,13 +11,6 @@ async function worldOf(count: number): Promise<World> {
   const wanted = count % 2 === 0 ? count - 1 : count
   await until(() => world.conf.voters.length === wanted)
   return world
-}
-
-async function codeOf(work: Promise<unknown>): Promise<ErrorCode | 'none'> {
-  return work.then(
-    () => 'none' as const,
-    (error: { code: ErrorCode }) => error.code,
-  )
 }
 
 test('joined nodes are promoted to an odd number of voters', async () => {
@@ -110,7 +103,7 @@ test('promote and demote swap two nodes, and refuse impossible requests', async 
   await using world = await worldOf(4)
   await world.node(2).members.promote(4)
   expect(world.conf.voters).toEqual([1, 2, 4])
-  await until(async () => (await codeOf(world.node(3).members.demote(4))) === 'none')
+  await until(async () => (await codeOf(world.node(3).members.demote(4))) === 'ok')
   expect(world.conf.voters).toEqual([1, 2, 3])
   expect(await codeOf(world.node(2).members.demote(1))).toBe('node-is-leader')
   expect(await codeOf(world.node(2).members.promote(2))).toBe('node-is-voter')

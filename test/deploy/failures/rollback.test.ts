@@ -1,6 +1,6 @@
 /** What `fnd rollback` and `--rollback-on-failure` do after a deploy has failed. */
-import { afterAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { openServer } from '../../api/access/server.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { serverOfFile } from '../../api/access/server.ts'
 import type { Files } from '../base-workspace.ts'
 import { InProcessWorkspace } from '../in-process-workspace.ts'
 import {
@@ -15,8 +15,7 @@ import {
 
 setDefaultTimeout(120_000)
 
-const fnd = await openServer()
-afterAll(() => fnd.close())
+const fnd = await serverOfFile()
 
 const required = '    expects: { config: [{ name: KEY, required: true }] }\n'
 const earlyFailures: [string, string, (app: string) => Files][] = [

@@ -1,13 +1,14 @@
 /** Opens process drivers for tests, with bundles that are temporary directories. */
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { cp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { assert } from '../../../src/base/errors.ts'
 import { readConfig } from '../../../src/config/config.ts'
 import type { OutputSink } from '../../../src/exec/driver.ts'
 import { ProcessDriver, type RunnableBundle } from '../../../src/exec/process/driver.ts'
 import type { Manifest } from '../../../src/model/manifests/manifest.ts'
+import { writeFiles } from '../../files.ts'
 
 export const fixtures = join(import.meta.dir, '..', 'fixtures')
 
@@ -25,10 +26,7 @@ export class TestDataDir {
     more: Partial<Omit<Manifest, 'version'>> = {},
   ): string {
     const dir = join(this.dataDir, 'bundles', name)
-    for (const [file, text] of Object.entries(files)) {
-      mkdirSync(dirname(join(dir, file)), { recursive: true })
-      writeFileSync(join(dir, file), text, { mode: 0o755 })
-    }
+    writeFiles(dir, files, 0o755)
     assert(kind === 'module' || kind === 'program', 'a bundle is one of two kinds')
     this.#bundles.set(name, { dir, manifest: { kind, entry, ...more } })
     return `bundle:${name}`

@@ -1,12 +1,11 @@
 /** The stand-in for npm, yarn and pnpm, run by a real shell in a workspace. */
-import { afterAll, expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { expect, test } from 'bun:test'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { writeCommands } from '../../../src/exec/service/commands.ts'
+import { scratchDir } from '../../files.ts'
 
-const root = mkdtempSync(join(tmpdir(), 'fnd-scripts-'))
-afterAll(() => rmSync(root, { recursive: true }))
+const root = scratchDir()
 const commands = join(root, 'commands')
 writeCommands(commands, commands, process.execPath)
 

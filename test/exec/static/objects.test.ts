@@ -1,13 +1,11 @@
 /** What downloads hold in memory while their clients do not read. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Objects } from '../../../src/exec/static/objects.ts'
+import { scratchDir } from '../../files.ts'
 
-const dir = mkdtempSync(join(tmpdir(), 'fnd-objects-'))
-afterAll(() => rmSync(dir, { recursive: true }))
+const dir = scratchDir()
 
 async function store(bytes: number) {
   const content = randomBytes(bytes)

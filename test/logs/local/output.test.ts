@@ -3,6 +3,7 @@ import type { Clock } from '../../../src/base/time/clock.ts'
 import { pagesOf } from '../../../src/logs/cluster/local.ts'
 import { type LogFilter, type LogLine, sourceOf } from '../../../src/logs/local/log-line.ts'
 import { CallOutput } from '../../../src/logs/local/output.ts'
+import { randomFrom } from '../../random.ts'
 import { seed } from '../../seed.ts'
 
 const encoder = new TextEncoder()
@@ -62,17 +63,6 @@ async function ofCall(output: CallOutput, callId: string): Promise<LogLine[] | u
 
 const a = callId(1)
 const b = callId(2)
-
-/** Seeded PRNG (mulberry32) that chooses what a noisy function does. */
-function randomFrom(start: number): () => number {
-  let state = start >>> 0
-  return () => {
-    state = (state + 0x6d2b79f5) >>> 0
-    let mixed = Math.imul(state ^ (state >>> 15), state | 1)
-    mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61)
-    return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32
-  }
-}
 
 test.each([
   ["Error: ENOENT: no such file or directory, open '/data/x'", [], '/data'],

@@ -1,18 +1,16 @@
-import { afterAll, describe, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { describe, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import pino from 'pino'
 import { FndError } from '../../../src/base/errors.ts'
 import type { FnSpec } from '../../../src/exec/driver.ts'
 import type { SyslogLimits } from '../../../src/logs/syslog/endpoint.ts'
 import { SyslogSender } from '../../../src/logs/syslog/sender.ts'
+import { scratchDir } from '../../files.ts'
 import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { ca, type Receiver, StreamReceiver, UdpReceiver, UnixgramReceiver } from './receiver.ts'
 
-const dir = mkdtempSync(join(tmpdir(), 'fnd-syslog-'))
-afterAll(() => rmSync(dir, { recursive: true }))
+const dir = scratchDir()
 let paths = 0
 const freshPath = (): string => {
   paths += 1

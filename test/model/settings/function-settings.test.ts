@@ -1,8 +1,7 @@
 /** Every function setting behaves alike as a flag, a YAML field and an API field. */
 
-import { afterAll, describe, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { describe, expect, test } from 'bun:test'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { newApp, newFn } from '../../../src/api/objects/validate.ts'
@@ -32,9 +31,9 @@ import {
 import { fnSettings } from '../../../src/model/settings/settings.ts'
 import { imageVolumesSetting } from '../../../src/model/volumes/volume-settings.ts'
 import { isKeptWarm } from '../../../src/rollout/kept.ts'
+import { scratchDir } from '../../files.ts'
 
-const dir = mkdtempSync(join(tmpdir(), 'fnd-settings-'))
-afterAll(() => rmSync(dir, { recursive: true }))
+const dir = scratchDir()
 
 const stamp = { id: 'id', nowMs: 0 }
 

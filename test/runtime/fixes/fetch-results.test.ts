@@ -3,9 +3,9 @@ import { join } from 'node:path'
 import { isDecodedByFetch } from '../../../src/runtime/fixes/decoded.ts'
 import { bundledPreload } from '../../../src/runtime/fixes/names.ts'
 import { preloadSource } from '../../../src/runtime/fixes/source.ts'
+import { writeFiles } from '../../files.ts'
 import { freePort } from '../../launcher.ts'
 import { temporaryDir } from '../../store/sample.ts'
-import { writeFiles } from '../../volumes/sync/synced-volume.ts'
 import { printedBy } from './servers.ts'
 
 const dir = temporaryDir()

@@ -3,8 +3,8 @@ import { afterAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { bundledPreload } from '../../../src/runtime/fixes/names.ts'
 import { preloadSource } from '../../../src/runtime/fixes/source.ts'
+import { writeFiles } from '../../files.ts'
 import { temporaryDir } from '../../store/sample.ts'
-import { writeFiles } from '../../volumes/sync/synced-volume.ts'
 import { fixtures, printedBy, startServers } from './servers.ts'
 
 const dir = temporaryDir()

@@ -1,12 +1,11 @@
 /** Programs that need fnd's loader, each with the value that it prints. */
-import { mkdirSync, mkdtempDisposableSync, writeFileSync } from 'node:fs'
+import { mkdtempDisposableSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { nodeFileNames } from '../../../src/runtime/on-node/file-names.ts'
 import { nodeSources } from '../../../src/runtime/on-node/source.ts'
-
-type Files = Readonly<Record<string, string | Uint8Array>>
+import { type Files, writeFiles } from '../../files.ts'
 
 export interface Program {
   /** The entry is `main.ts`. It has the global `print`. */
@@ -247,10 +246,7 @@ export async function runProgram(node: string, { files }: Program, format: Forma
     // This counts the runs of the compiler.
     fnd: `#!/bin/sh\necho >>'${at('runs')}'\nexec '${process.execPath}' "$@"`,
   }
-  for (const [path, content] of Object.entries(all)) {
-    mkdirSync(dirname(at(path)), { recursive: true })
-    writeFileSync(at(path), content, { mode: 0o755 })
-  }
+  writeFiles(at('.'), all, 0o755)
   const loader = pathToFileURL(at(nodeFileNames.loader))
   loader.searchParams.set('fnd', at('fnd'))
   if (format === 'commonjs') loader.searchParams.set('commonJs', '1')

@@ -5,8 +5,8 @@ import { mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { Fnd } from '../../e2e/fnd.ts'
 import { command, deployFiles } from '../../e2e/project.ts'
+import { writeFiles } from '../../files.ts'
 import { until } from '../../until.ts'
-import { writeFiles } from '../../volumes/sync/synced-volume.ts'
 
 let fnd: Fnd
 beforeAll(async () => {

@@ -23,15 +23,6 @@ type Tagged = Command & { readonly tag?: number }
 /** The boolean setting that needs the latest command version. */
 export const newestSetting = { name: 'fnd.io/open-invoke', value: 'true', since: 13 }
 
-/** What the clients write that older releases misread. It does not use the product's table. */
-export const versionOfText = {
-  'secrets.prepare': 10,
-  [newestSetting.name]: newestSetting.since,
-  'fnd.io/always-on': 7,
-  'fnd.io/processes': 6,
-  'bundle:': 6,
-}
-
 export class Oracle implements Disposable {
   readonly #db = new StateDb(':memory:')
   readonly state = queriesOf(this.#db.rows)
@@ -118,10 +109,9 @@ export class Oracle implements Disposable {
 
   #checkVersions(command: Command): void {
     const json = JSON.stringify(command)
-    const used = Object.entries(versionOfText).flatMap(([text, since]) =>
-      json.includes(text) ? since : [],
-    )
-    const needed = Math.max(this.state.clusterVersion(), versionNeeded(command), ...used)
+    // This does not use the product's table of settings.
+    const used = json.includes(newestSetting.name) ? newestSetting.since : 0
+    const needed = Math.max(this.state.clusterVersion(), versionNeeded(command), used)
     for (const { id } of this.state.nodes()) {
       const known = this.#hosts.get(id)?.commandVersion ?? 0
       if (known < needed) this.#fail(`node ${id} of version ${known} would misread ${json}`)

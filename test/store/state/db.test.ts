@@ -7,7 +7,11 @@ import { commandVersion } from '../../../src/store/state/codec.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
-import { aJoin, anApp, entryOf, temporaryDir } from '../sample.ts'
+import { treeMaker } from '../../files.ts'
+import { aJoin, anApp, entryOf } from '../sample.ts'
+
+const tree = treeMaker()
+const freshPath = () => join(tree(), 'state.db')
 
 function add(db: StateDb, name: string): void {
   db.apply([entryOf(db.appliedIndex + 1, { type: 'app.create', app: anApp(name) })])
@@ -25,8 +29,7 @@ function growWal(db: StateDb, path: string, bytes: number): void {
 }
 
 test('a flush reports as durable all that was applied before it was requested', async () => {
-  using dir = temporaryDir()
-  using db = new StateDb(join(dir.path, 'state.db'))
+  using db = new StateDb(freshPath())
   add(db, 'A')
   const flushed = new Promise((resolve, reject) => {
     db.flush((error, index) => (error === undefined ? resolve(index) : reject(error)))
@@ -36,8 +39,7 @@ test('a flush reports as durable all that was applied before it was requested', 
 })
 
 test('the WAL is checkpointed and truncated while changes continue', async () => {
-  using dir = temporaryDir()
-  const path = join(dir.path, 'state.db')
+  const path = freshPath()
   using db = new StateDb(path)
   const mib = 1024 * 1024
   for (let round = 0; round < 3; round++) {
@@ -56,8 +58,7 @@ test('the WAL is checkpointed and truncated while changes continue', async () =>
 })
 
 test('a long-running reader pins the WAL, and blocks nobody', async () => {
-  using dir = temporaryDir()
-  const path = join(dir.path, 'state.db')
+  const path = freshPath()
   using db = new StateDb(path)
   add(db, 'A')
   db.settle()
@@ -90,8 +91,7 @@ function tryToAdd(db: StateDb, name: string, changes: Partial<App> = {}): void {
 }
 
 test('a database of a later schema is refused', () => {
-  using dir = temporaryDir()
-  const path = join(dir.path, 'state.db')
+  const path = freshPath()
   new StateDb(path)[Symbol.dispose]()
   const raw = new Database(path)
   raw.run('PRAGMA user_version = 4')
@@ -110,8 +110,7 @@ describe('an older database', () => {
     [2, toTwo],
     [1, [...toTwo, 'DROP TABLE registries']],
   ])('of schema %d keeps its rows, and is migrated to the current schema', (version, steps) => {
-    using dir = temporaryDir()
-    const path = join(dir.path, 'state.db')
+    const path = freshPath()
     const old = new StateDb(path)
     add(old, 'A')
     const { stateHash } = old
@@ -150,8 +149,7 @@ describe('entries without a command', () => {
   const empty = { index: 1, term: 2, kind: 'normal' as const, bytes: new Uint8Array() }
 
   test('advance index, term and hash, and keep the configuration', () => {
-    using dir = temporaryDir()
-    const path = join(dir.path, 'state.db')
+    const path = freshPath()
     const db = new StateDb(path)
     const hashes = [db.stateHash]
     expect(db.apply([empty])).toEqual([undefined])
@@ -194,8 +192,7 @@ describe('the command version', () => {
   })
 
   test('is fatal if this fnd does not support it, in the log or the state', () => {
-    using dir = temporaryDir()
-    const path = join(dir.path, 'state.db')
+    const path = freshPath()
     const db = new StateDb(path)
     const raised = entryOf(1, { type: 'cluster.version', version: commandVersion + 1 })
     expect(() => db.apply([raised])).toThrow(/newer fnd/)
@@ -235,8 +232,7 @@ test('node ids are never reused', () => {
 })
 
 test('index, rows and hash survive a restart together', () => {
-  using dir = temporaryDir()
-  const path = join(dir.path, 'state.db')
+  const path = freshPath()
   const db = new StateDb(path)
   add(db, 'A')
   const { appliedIndex, stateHash } = db
@@ -247,8 +243,7 @@ test('index, rows and hash survive a restart together', () => {
 })
 
 test('entries that another writer blocks are applied by the next attempt', () => {
-  using dir = temporaryDir()
-  const path = join(dir.path, 'state.db')
+  const path = freshPath()
   using db = new StateDb(path)
   const writer = new Database(path)
   writer.run('BEGIN IMMEDIATE')
@@ -268,8 +263,7 @@ describe('an applied, unsettled change', () => {
       .map(({ id }) => id)
 
   test('is visible to other connections only once it is settled', () => {
-    using dir = temporaryDir()
-    const path = join(dir.path, 'state.db')
+    const path = freshPath()
     using db = new StateDb(path)
     using other = new Database(path, { readonly: true })
     add(db, 'A')
@@ -283,8 +277,7 @@ describe('an applied, unsettled change', () => {
   })
 
   test('is kept when a later entry cannot be applied', () => {
-    using dir = temporaryDir()
-    const path = join(dir.path, 'state.db')
+    const path = freshPath()
     using db = new StateDb(path)
     add(db, 'A')
     const { stateHash } = db
@@ -300,8 +293,7 @@ describe('an applied, unsettled change', () => {
   })
 
   test('is kept when a failed query rolls back the transaction', () => {
-    using dir = temporaryDir()
-    const path = join(dir.path, 'state.db')
+    const path = freshPath()
     using db = new StateDb(path)
     add(db, 'A')
     add(db, 'B')
@@ -319,8 +311,7 @@ describe('an applied, unsettled change', () => {
   })
 
   test('stops the node when it cannot be applied again', () => {
-    using dir = temporaryDir()
-    const path = join(dir.path, 'state.db')
+    const path = freshPath()
     {
       using db = new StateDb(path)
       add(db, 'A')
@@ -340,8 +331,7 @@ describe('an applied, unsettled change', () => {
   })
 
   test('is not durable, and a flush settles it', async () => {
-    using dir = temporaryDir()
-    const path = join(dir.path, 'state.db')
+    const path = freshPath()
     using db = new StateDb(path)
     add(db, 'A')
     const index = await new Promise((resolve, reject) => {

@@ -1,12 +1,10 @@
 import { expect, test } from 'bun:test'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { salvageState } from '../../../src/store/damage/salvage-state.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
-import { aFn, anApp, entryOf } from '../sample.ts'
+import { aFn, anApp, entryOf, temporaryDir } from '../sample.ts'
 
 function prepare(name: string, fnId: string, unset: string[] = []): Command {
   const set = unset.length === 0 ? { K: 's' } : {}
@@ -70,14 +68,13 @@ test('an app has at most 100 reservations', () => {
 })
 
 test('a recovery does not take the secrets for orphans', () => {
-  using stack = new DisposableStack()
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-pending-'))
-  stack.defer(() => rmSync(dir, { recursive: true }))
-  const path = join(dir, 'state.db')
+  using dir = temporaryDir()
+  const path = join(dir.path, 'state.db')
   {
     using db = new StateDb(path)
     withPending(db)
   }
   salvageState(path)
-  expect(queriesOf(stack.use(new StateDb(path)).rows).secretsFor('a', 'w')).toHaveLength(1)
+  using salvaged = new StateDb(path)
+  expect(queriesOf(salvaged.rows).secretsFor('a', 'w')).toHaveLength(1)
 })

@@ -2,25 +2,12 @@
 import { describe, expect, test } from 'bun:test'
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
-import { ClusterCa } from '../../../src/cluster/join/ca.ts'
-import { tempDir } from '../../cluster/join/harness.ts'
-
-function openAt(dataDir: string, more: Partial<Parameters<typeof ClusterCa.open>[0]> = {}) {
-  const wallMs = () => Date.now()
-  return ClusterCa.open({
-    dataDir,
-    clusterId: 'test',
-    nodeId: 1,
-    wallMs,
-    isFirst: true,
-    ...more,
-  })
-}
+import { openCa, tempDir } from '../../cluster/join/harness.ts'
 
 describe('the cluster CA', () => {
   test('and its certificates pass the strict checks of OpenSSL', async () => {
     const dataDir = tempDir()
-    await openAt(dataDir)
+    await openCa(dataDir)
     const dir = join(dataDir, 'cluster')
     for (const purpose of ['sslserver', 'sslclient']) {
       const verify = ['verify', '-x509_strict', '-purpose', purpose, '-CAfile', `${dir}/ca.crt`]

@@ -6,8 +6,8 @@ import { bundledPreload } from '../../../src/runtime/fixes/names.ts'
 import { preloadSource } from '../../../src/runtime/fixes/source.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { deployFiles } from '../../e2e/project.ts'
+import { writeFiles } from '../../files.ts'
 import { fixtures, printedBy, type Servers, startServers } from '../../runtime/fixes/servers.ts'
-import { writeFiles } from '../../volumes/sync/synced-volume.ts'
 import { generated } from '../services/generate.ts'
 
 setDefaultTimeout(300_000)

@@ -5,7 +5,8 @@ import { activeMountsOf } from '../../../src/model/named-volumes/active.ts'
 import { VolumeGate } from '../../../src/volumes/gate.ts'
 import { freezeWritersAbove, prepareSubpath } from '../../../src/volumes/sync/mounts.ts'
 import { SyncState } from '../../../src/volumes/sync/state.ts'
-import { SyncedVolume, writeFiles } from './synced-volume.ts'
+import { writeFiles } from '../../files.ts'
+import { SyncedVolume } from './synced-volume.ts'
 
 test("a deploy and a rollback apply only the project's own changes", () => {
   using volume = new SyncedVolume()

@@ -1,7 +1,7 @@
 /** A named volume on disk, to which tests apply bundles and containers' copies. */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { buildIndex, completeEntries, objectId } from '../../../src/store/bundles/trees/entries.ts'
 import {
   applyProjectFiles,
@@ -16,16 +16,10 @@ import type { FilesVersion, MountPlace } from '../../../src/volumes/sync/project
 import { readSyncReport } from '../../../src/volumes/sync/state.ts'
 import { FileTree, textOfName } from '../../../src/volumes/sync/tree.ts'
 import { mergeUpload } from '../../../src/volumes/uploads/merge.ts'
+import { writeFiles } from '../../files.ts'
 
 /** By path. The path `''` makes the mount a single file, and a text with `#!` is executable. */
 export type Files = Record<string, string>
-
-export function writeFiles(dir: string, files: Files) {
-  for (const [path, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(dir, path)), { recursive: true })
-    writeFileSync(join(dir, path), text)
-  }
-}
 
 type Source = FilesVersion['sources'][number] & { key: string }
 

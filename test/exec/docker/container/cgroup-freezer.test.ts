@@ -1,12 +1,12 @@
 import { expect, test } from 'bun:test'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { CgroupFreezer } from '../../../../src/exec/docker/container/cgroup-freezer.ts'
+import { scratchDir } from '../../../files.ts'
+
+const dir = scratchDir()
 
 test('on cgroup v2, a container is frozen and thawed through cgroup.freeze', () => {
-  const dir = mkdtempSync(join(tmpdir(), 'fnd-cgroup-'))
-  using _ = { [Symbol.dispose]: () => rmSync(dir, { recursive: true }) }
   const id = 'c'.repeat(64)
   const cgroup = join(dir, `docker-${id}.scope`)
   const control = join(cgroup, 'cgroup.freeze')

@@ -1,12 +1,10 @@
-import { afterAll, afterEach, expect, test } from 'bun:test'
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { afterEach, expect, test } from 'bun:test'
+import { readdirSync } from 'node:fs'
 import { AppGroups } from '../../../../src/exec/process/cgroups/app-groups.ts'
+import { scratchDir } from '../../../files.ts'
 
-const dir = mkdtempSync(join(tmpdir(), 'fnd-groups-'))
+const dir = scratchDir()
 afterEach(() => expect(readdirSync(dir)).toEqual([]))
-afterAll(() => rmSync(dir, { recursive: true }))
 
 test("an app's instances share one group, which goes with the last of them", async () => {
   const groups = new AppGroups(`${dir}/`)
