@@ -29,6 +29,7 @@ const randomTests = {
     'test/exec/pool/fairness.test.ts',
     'test/offsite/bucket.test.ts',
     'test/offsite/retention.test.ts',
+    'test/redis/replication/inline-passes.test.ts',
     'test/rollout/sim.test.ts',
     'test/store/log/journal-sectors.test.ts',
     'test/store/log/journal.test.ts',

@@ -332,6 +332,8 @@ describe('files', () => {
   test('only config.ts reads the environment', () => {
     const violations = sources.filter(path => {
       if (environmentReaders.some(pattern => pattern.test(path))) return false
+      // Transpiling all of src takes over a second.
+      if (!/\benv\b/.test(textOf(path))) return false
       const code = codeOf(path).replaceAll('process.env.NODE_ENV', '')
       const isForwarder = environmentForwarders.some(pattern => pattern.test(path))
       return isForwarder

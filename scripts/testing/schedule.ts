@@ -55,8 +55,11 @@ export function nextJob(
   return waiting.find(job => canRunTogether([...running, job]))
 }
 
-/** A process needs two seconds of CPU time to load a whole node, so there are few of them. */
-const batchSeconds = 90
+/**
+ * A process needs two seconds of CPU time to load a whole node, so there are few of them.
+ * Each recorded time includes that loading, so a batch takes little more than half of this.
+ */
+const batchSeconds = 150
 
 /** Groups neighbouring files, which load much the same modules. A long file stays alone. */
 export function batchesOf(files: readonly string[], timeOf: (file: string) => Time): string[][] {

@@ -1,8 +1,8 @@
 /** Consistency options of reads, and the log index of a backup. */
-import { expect, test } from 'bun:test'
+import { beforeEach, expect, test } from 'bun:test'
 import { FndError } from '../../src/base/errors.ts'
 import type { ReadBarrier } from '../../src/cluster/read-consistency.ts'
-import { openApi, token } from './harness.ts'
+import { apiOfFile, openApi, token } from './harness.ts'
 
 class FreshFixture implements ReadBarrier {
   readonly asked: string[] = []
@@ -20,9 +20,14 @@ class FreshFixture implements ReadBarrier {
   }
 }
 
+const readBarrier = new FreshFixture()
+const api = await apiOfFile({ readBarrier })
+beforeEach(() => {
+  readBarrier.asked.length = 0
+  readBarrier.isLed = true
+})
+
 test('reads are linearizable unless the request asks for less', async () => {
-  const readBarrier = new FreshFixture()
-  await using api = await openApi({ readBarrier })
   const ask = async (path: string, headers: Record<string, string> = {}) => {
     readBarrier.asked.length = 0
     const response = await api.call('GET', path, undefined, { headers })
@@ -45,8 +50,6 @@ test('reads are linearizable unless the request asks for less', async () => {
 })
 
 test('a write catches up before it reports an object as missing', async () => {
-  const readBarrier = new FreshFixture()
-  await using api = await openApi({ readBarrier })
   const ask = async (method: string, path: string, body?: unknown) => {
     readBarrier.asked.length = 0
     const { status } = await api.call(method, path, body)
@@ -97,11 +100,9 @@ test('a node catches up before it gives out a host name', async () => {
 })
 
 test('responses to reads and writes have the applied index', async () => {
-  const readBarrier = new FreshFixture()
-  await using api = await openApi({ readBarrier })
   const list = await api.call('GET', '/v2/apps')
   expect(list.headers.get('fnd-applied-index')).toBe('41')
-  const made = await api.call('POST', '/v2/apps', { name: 'a' })
+  const made = await api.call('POST', '/v2/apps', { name: 'indexed' })
   expect(made.status).toBe(200)
   expect(made.headers.get('fnd-applied-index')).toBe('41')
   expect(readBarrier.asked).toEqual(['linear'])
@@ -115,14 +116,11 @@ test.each([
   ['/v2/apps?min-index=-1', 'min-index'],
   ['/v2/apps?min-index=99999999999999999999', 'min-index'],
 ])('%s is rejected, and the error names the field', async (path, field) => {
-  await using api = await openApi({ readBarrier: new FreshFixture() })
   expect((await api.call('GET', path)).body).toMatchObject({ code: 'invalid-field', field })
 })
 
 test('without a quorum, linearizable reads fail and local reads work', async () => {
-  const readBarrier = new FreshFixture()
   readBarrier.isLed = false
-  await using api = await openApi({ readBarrier })
   const response = await api.call('GET', '/v2/apps')
   expect([response.status, response.body.code, response.headers.get('retry-after')]).toEqual([
     503,
@@ -137,8 +135,6 @@ test('without a quorum, linearizable reads fail and local reads work', async () 
 })
 
 test('an unauthorized client does not even learn whether there is a leader', async () => {
-  const readBarrier = new FreshFixture()
-  await using api = await openApi({ readBarrier })
   const { status } = await api.call('GET', '/v2/apps', undefined, { isAnonymous: true })
   expect({ status, asked: readBarrier.asked }).toEqual({ status: 401, asked: [] })
 })

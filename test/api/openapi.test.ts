@@ -14,7 +14,7 @@ import { CallOutput } from '../../src/logs/local/output.ts'
 import { Metrics } from '../../src/metrics/metrics.ts'
 import { RouteTable } from '../../src/store/state/routing/routes.ts'
 import type { FnRoute } from '../../src/store/state/state.ts'
-import { openApi } from './harness.ts'
+import { apiOfFile } from './harness.ts'
 import { loneLogs } from './lone.ts'
 
 interface Operation {
@@ -68,23 +68,18 @@ function allInstances() {
   }
 }
 
-async function documentOf(): Promise<{ document: Document; routes: [string, string][] }> {
-  await using api = await openApi(allInstances())
-  const { body } = await api.call('GET', '/fnd/openapi.json', undefined, { isAnonymous: true })
-  const routes = api.app.routes.map(({ method, path }): [string, string] => [method, path])
-  return { document: body, routes }
-}
+const api = await apiOfFile(allInstances())
+const served = await api.call('GET', '/fnd/openapi.json', undefined, { isAnonymous: true })
+const document: Document = served.body
 
 test('the document is valid OpenAPI 3.1', async () => {
-  const { document } = await documentOf()
-  const result = await new Validator().validate({ ...document })
+  const result = await new Validator().validate(JSON.parse(served.text))
   expect(result.errors ?? '').toEqual('')
   expect(result.valid).toBe(true)
 })
 
 test('it lists every route except the docs page, with a description and responses', async () => {
-  const { document, routes } = await documentOf()
-  for (const [method, path] of routes) {
+  for (const { method, path } of api.app.routes) {
     if (path.startsWith('/fnd/docs/')) continue
     const name = path.replace(/:([^/]+)/g, '{$1}').replace(/\*$/, '{path}')
     const item = document.paths[name]
@@ -100,7 +95,6 @@ test('it lists every route except the docs page, with a description and response
 })
 
 test('operation ids are unique, and every reference resolves', async () => {
-  const { document } = await documentOf()
   const ids = Object.values(document.paths).flatMap(item =>
     Object.values(item).map(operation => operation.operationId),
   )
@@ -111,7 +105,6 @@ test('operation ids are unique, and every reference resolves', async () => {
 })
 
 test('reads of replicated state document the consistency parameters', async () => {
-  const { document } = await documentOf()
   const names = (path: string, method = 'get') =>
     document.paths[path]?.[method]?.parameters?.map(parameter => parameter.name) ?? []
   for (const path of ['/v2/apps', '/v2/fns/{fn_id}', '/fnd/v1/fns/{fn_id}']) {
@@ -127,7 +120,6 @@ test('reads of replicated state document the consistency parameters', async () =
 })
 
 test('public routes work without the token, and logs and metrics do not', async () => {
-  await using api = await openApi(allInstances())
   const status = async (path: string) =>
     (await api.call('GET', path, undefined, { isAnonymous: true })).status
   expect(await status('/healthz')).toBe(200)
@@ -143,7 +135,6 @@ test('public routes work without the token, and logs and metrics do not', async 
 })
 
 test('request bodies refer to their named schemas', async () => {
-  const { document } = await documentOf()
   const cases: readonly [string, string, string][] = [
     ['/v2/apps', 'post', 'App'],
     ['/v2/apps/{app_id}', 'put', 'App'],
@@ -159,7 +150,6 @@ test('request bodies refer to their named schemas', async () => {
 })
 
 test('the page and its assets come from this server', async () => {
-  await using api = await openApi()
   const page = await api.call('GET', '/fnd/docs', undefined, { isAnonymous: true })
   expect(page.headers.get('content-type')).toBe('text/html; charset=utf-8')
   const links = [...page.text.matchAll(/(?:src|href)="([^"]+)"/g)].map(match => match[1] ?? '')

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import * as fc from 'fast-check'
 import { Metrics } from '../../src/metrics/metrics.ts'
-import { RaftRecorder, RollingMax } from '../../src/metrics/raft-recorder.ts'
+import { RollingMax } from '../../src/metrics/raft-recorder.ts'
 import { combineObservers, noObserver } from '../../src/raft/observer.ts'
 import { seed } from '../seed.ts'
 import { parseMetrics } from './exposition.ts'
@@ -137,20 +137,4 @@ test('the one-minute maximum is at most five seconds stale, and never too small'
     }),
     { seed },
   )
-})
-
-test('measures the cost of metrics for the driver', () => {
-  const raft = new RaftRecorder({ nowMs: () => 0, monotonicMs: () => performance.now() })
-  const times = 300_000
-  const startMs = performance.now()
-  for (let at = 0; at < times; at += 1) {
-    raft.proposed(1)
-    raft.fsync((at % 100) / 10)
-    raft.applied(1, (at % 100) / 50)
-    raft.proposal('committed', 1)
-    raft.heartbeatGap(40)
-  }
-  // Timings are printed, not asserted, because they vary on a shared machine.
-  console.log(`five notes: ${(((performance.now() - startMs) * 1e6) / times).toFixed(0)} ns`)
-  expect(raft.pending).toBe(0)
 })

@@ -51,7 +51,7 @@ describe('nextJob', () => {
 })
 
 test('batches hold every file once, and a long file stays alone', () => {
-  const timeOf = (file: string) => ({ seconds: file === 'b' ? 60 : 35, cpuSeconds: 1 })
+  const timeOf = (file: string) => ({ seconds: file === 'b' ? 100 : 60, cpuSeconds: 1 })
   expect(batchesOf([...'edcba'], timeOf)).toEqual([['b'], ['a', 'c', 'd'], ['e']])
 })
 

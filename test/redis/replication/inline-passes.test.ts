@@ -195,6 +195,6 @@ test('random commands give the same replies, rows and counters as the executor',
     })
     expect(mixed).toEqual(plain)
   })
-  await fc.assert(property, seeded(50))
+  await fc.assert(property, seeded(20))
   expect(sparedPasses).toBeGreaterThan(100)
 })

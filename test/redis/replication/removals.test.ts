@@ -6,6 +6,7 @@ import { type ExecutorOptions, limits, mib, openExecutor } from './executor.ts'
 
 const members = Array.from({ length: 1500 }, (_, at) => `${at} m${at}`).join(' ')
 const read = 'ZRANGE z 0 -1 WITHSCORES'
+const pushOf = (letter: string) => `RPUSH list${` ${letter.repeat(10_000)}`.repeat(700)}`
 
 function openTrimmed(options: ExecutorOptions) {
   const node = openExecutor(options)
@@ -42,9 +43,8 @@ test('the sweep of a watched key does not abort a transaction', () => {
 
 test('a long transaction can fill the room that its own removal has made', () => {
   const { run } = openExecutor({ limits: { ...limits, appBytes: 8 * mib } })
-  const push = `RPUSH list${` ${'x'.repeat(10_000)}`.repeat(700)}`
-  run('a', push)
-  expect(run('a', ['LTRIM list 0 0', push])).toEqual(['*2\r\n+OK\r\n:701\r\n'])
+  run('a', pushOf('x'))
+  expect(run('a', ['LTRIM list 0 0', pushOf('x')])).toEqual(['*2\r\n+OK\r\n:701\r\n'])
 })
 
 test('hidden rows stay while the file is behind', () => {
@@ -59,9 +59,8 @@ test('hidden rows stay while the file is behind', () => {
 /** The list has 7 MB of interim rows, which the sweep must move. */
 function openRefilled(appId: string) {
   const node = openExecutor()
-  const push = `RPUSH list${` ${'x'.repeat(10_000)}`.repeat(700)}`
-  node.run(appId, push)
-  node.run(appId, ['LTRIM list 0 0', push.replaceAll('x', 'y')])
+  node.run(appId, pushOf('x'))
+  node.run(appId, ['LTRIM list 0 0', pushOf('y')])
   expect(hasHiddenRows(node.stored.rows)).toBe(true)
   return node
 }

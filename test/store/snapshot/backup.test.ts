@@ -24,6 +24,7 @@ import {
 import { isFreeToRestore, restoreBackup } from '../../../src/store/snapshot/restore.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
+import { scratchDir } from '../../files.ts'
 import { nameOf, tarOf } from '../bundle-tars.ts'
 import { anApp, entryOf, openAlone, openLog, snapshotOf, temporaryDir } from '../sample.ts'
 
@@ -64,10 +65,11 @@ async function repack(dir: string, bytes: Uint8Array, change: (folder: string) =
   return tar.stdout
 }
 
+const { bytes, stateHash, taken } = await backup(scratchDir())
+
 describe('a backup', () => {
   test('is a tar that other tools can read and verify', async () => {
     using dir = temporaryDir()
-    const { bytes, taken } = await backup(dir.path)
     const folder = join(dir.path, 'folder')
     mkdirSync(folder)
     writeFileSync(join(dir.path, 'backup.tar'), bytes)
@@ -86,7 +88,6 @@ describe('a backup', () => {
 
   test('is restored as the only member of a new cluster', async () => {
     using dir = temporaryDir()
-    const { bytes, stateHash } = await backup(dir.path)
     const dataDir = join(dir.path, 'data')
     const identity = { clusterId: 'new', uuid: 'fresh' }
     const { head, recovered } = await restoreBackup(inPieces(bytes), dataDir, identity)
@@ -139,7 +140,6 @@ describe('a backup', () => {
 
   test('whose restore was interrupted must be restored again before a start', async () => {
     using dir = temporaryDir()
-    const { bytes } = await backup(dir.path)
     const dataDir = join(dir.path, 'data')
     const identity = { clusterId: 'new', uuid: 'fresh' }
     await restoreBackup(inPieces(bytes), dataDir, identity)
@@ -159,7 +159,6 @@ describe('a backup', () => {
 
   test('is not restored into a directory that another process restores into', async () => {
     using dir = temporaryDir()
-    const { bytes } = await backup(dir.path)
     const dataDir = join(dir.path, 'data')
     mkdirSync(dataDir)
     {
@@ -172,7 +171,7 @@ describe('a backup', () => {
 
   test('is not restored over existing data', async () => {
     using dir = temporaryDir()
-    const { bytes } = await backup(dir.path)
+    writeFileSync(join(dir.path, 'state.db'), '')
     const refused = restoreBackup(inPieces(bytes), dir.path, { clusterId: 'c', uuid: 'u' })
     await expect(refused).rejects.toThrow(/is not empty/)
     expect(existsSync(join(dir.path, 'state.db'))).toBe(true)
@@ -191,7 +190,6 @@ describe('a backup', () => {
   ]
   test.each(changes)('with %s is refused, and leaves nothing', async (_, change) => {
     using dir = temporaryDir()
-    const { bytes } = await backup(dir.path)
     const bad = await repack(dir.path, bytes, change)
     const dataDir = join(dir.path, 'data')
     const refused = restoreBackup(inPieces(bad), dataDir, { clusterId: 'c', uuid: 'u' })
@@ -207,7 +205,6 @@ describe('a backup', () => {
 
   test('that is truncated anywhere is refused', async () => {
     using dir = temporaryDir()
-    const { bytes } = await backup(dir.path)
     for (const part of [0, 0.01, 0.3, 0.6, 0.97]) {
       const target = join(dir.path, `cut-${part}`)
       mkdirSync(target)
@@ -233,8 +230,6 @@ describe('a backup', () => {
 })
 
 test('a backup fails if its snapshot is gone', async () => {
-  using dir = temporaryDir()
-  const { taken } = await backup(dir.path)
   const reading = async () => {
     for await (const _chunk of exportBackup(describeBackup(taken, origin, parts)));
   }

@@ -15,7 +15,7 @@ import {
   frameBytesTarget,
   framesOf,
 } from '../../../src/store/snapshot/frames.ts'
-import type { TakenSnapshot } from '../../../src/store/snapshot/snapshots.ts'
+import { treeMaker } from '../../files.ts'
 import { seeded } from '../../seed.ts'
 import { temporaryDir } from '../sample.ts'
 import { newStaging, prepareSnapshot } from './staging-setup.ts'
@@ -33,7 +33,7 @@ async function collect(stream: AsyncIterable<Uint8Array>): Promise<Buffer> {
 }
 
 /** Yields the complete frames, and then fails like a broken connection. */
-async function* breakAfterFrames(taken: TakenSnapshot, frames: number): AsyncGenerator<Uint8Array> {
+async function* breakAfterFrames(frames: number): AsyncGenerator<Uint8Array> {
   let count = 0
   for await (const frame of framesOf(taken.path, 0)) {
     if (count === frames) {
@@ -45,10 +45,17 @@ async function* breakAfterFrames(taken: TakenSnapshot, frames: number): AsyncGen
   }
 }
 
+const tree = treeMaker()
+const { taken } = await prepareSnapshot(tree())
+
+function openStaging() {
+  const stagedDir = join(tree(), 'staged')
+  return { stagedDir, staging: newStaging(stagedDir) }
+}
+
 describe('receiving a snapshot', () => {
   test('stores it intact under its name', async () => {
-    using dir = temporaryDir()
-    const { taken, staging, stagedDir } = await prepareSnapshot(dir.path)
+    const { staging, stagedDir } = openStaging()
     expect(staging.receivedBytes(taken.name)).toBe(0)
     const snapshot = await staging.receive(taken, 0, framesOf(taken.path, 0))
     const { index, term, confState, name } = taken
@@ -60,11 +67,8 @@ describe('receiving a snapshot', () => {
   })
 
   test('resumes where the connection broke', async () => {
-    using dir = temporaryDir()
-    const { taken, staging } = await prepareSnapshot(dir.path)
-    await expect(staging.receive(taken, 0, breakAfterFrames(taken, 2))).rejects.toThrow(
-      'connection broke',
-    )
+    const { staging } = openStaging()
+    await expect(staging.receive(taken, 0, breakAfterFrames(2))).rejects.toThrow('connection broke')
     const received = staging.receivedBytes(taken.name)
     expect(received).toBe(2 * frameBytesTarget)
     await expect(staging.receive(taken, 0, framesOf(taken.path, 0))).rejects.toMatchObject(invalid)
@@ -73,22 +77,19 @@ describe('receiving a snapshot', () => {
   })
 
   test('refuses contents that do not match the name, and starts over', async () => {
-    using dir = temporaryDir()
-    const { taken, staging, stagedDir } = await prepareSnapshot(dir.path)
+    const { staging, stagedDir } = openStaging()
     const swapped = { ...taken, name: taken.name.replace(/-\d+-/, '-99-') }
     await expect(staging.receive(swapped, 0, framesOf(taken.path, 0))).rejects.toThrow(/index/)
     const bytes = readFileSync(taken.path)
     bytes[bytes.length >> 1] = 255 ^ (bytes[bytes.length >> 1] ?? 0)
-    writeFileSync(join(dir.path, 'other'), bytes)
-    const other = framesOf(join(dir.path, 'other'), 0)
+    const other = framesOf(join(tree({ other: bytes }), 'other'), 0)
     await expect(staging.receive(taken, 0, other)).rejects.toThrow(/its hash/)
     expect(readdirSync(stagedDir)).toEqual([])
     await staging.receive(taken, 0, framesOf(taken.path, 0))
   })
 
   test('refuses too many bytes, too few, and a concurrent transfer', async () => {
-    using dir = temporaryDir()
-    const { taken, staging } = await prepareSnapshot(dir.path)
+    const { staging } = openStaging()
     const short = { name: taken.name, bytes: taken.bytes - 1 }
     await expect(staging.receive(short, 0, framesOf(taken.path, 0))).rejects.toThrow(/too long/)
     const received = staging.receivedBytes(taken.name)
@@ -100,19 +101,17 @@ describe('receiving a snapshot', () => {
   })
 
   test('refuses a snapshot that does not fit on the disk', async () => {
-    using dir = temporaryDir()
-    const { taken, stagedDir } = await prepareSnapshot(dir.path)
+    const { stagedDir } = openStaging()
     const full = newStaging(stagedDir, '', Number.MAX_SAFE_INTEGER)
     const refused = full.receive(taken, 0, framesOf(taken.path, 0))
     await expect(refused).rejects.toMatchObject({ code: 'disk-full' })
   })
 
   test('removes the partial files of abandoned transfers', async () => {
-    using dir = temporaryDir()
-    const { taken, staging, stagedDir } = await prepareSnapshot(dir.path)
+    const { staging, stagedDir } = openStaging()
     const other = `1-1-${'0'.repeat(64)}`
     await expect(
-      staging.receive({ name: other, bytes: 1e9 }, 0, breakAfterFrames(taken, 1)),
+      staging.receive({ name: other, bytes: 1e9 }, 0, breakAfterFrames(1)),
     ).rejects.toThrow()
     expect(readdirSync(stagedDir)).toEqual([`${other}.part`])
     await staging.receive(taken, 0, framesOf(taken.path, 0))
