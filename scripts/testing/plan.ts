@@ -51,6 +51,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   ],
   'api/projects': ['long/projects', 'docker/projects', 'manual/staging'],
   backup: [
+    'store/damage/rows',
     'deploy/backups',
     'cluster/restore-faults',
     'manual/recovery',
@@ -105,6 +106,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   config: ['faults/input'],
   console: ['system/console/'],
   exec: ['test/e2e/', 'system/functions/', 'faults/services', 'faults/starts'],
+  'exec/pool': ['rollout/sim'],
   'exec/process/namespaces': ['system/tools/'],
   'exec/docker': ['upgrade/containers', 'system/docker/', 'faults/containers', 'faults/hosts'],
   gateway: [
@@ -195,6 +197,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   store: [
     'test/cluster-e2e/',
     'system/store/',
+    'redis/replication/keys',
     'long/sim',
     'long/store-crash',
     'cluster/full-disk',
@@ -280,6 +283,9 @@ export const costlyFiles: readonly string[] = [
   'test/offsite/state.test.ts',
   'test/raft/chaos.test.ts',
   'test/redis/commands/removals.test.ts',
+  'test/redis/replication/keys.test.ts',
   'test/redis/replication/long.test.ts',
   'test/redis/server/sharing.test.ts',
+  'test/rollout/sim.test.ts',
+  'test/store/damage/rows.test.ts',
 ]
