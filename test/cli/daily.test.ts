@@ -1,20 +1,18 @@
 /** Commands that take no app or function, against a real server. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { runCli } from './run-cli.ts'
 
 setDefaultTimeout(60_000)
 
-let server: Fnd
+const server = sharedFnd()
 const run = (line: string, stdin = '') => runCli(line.split(' '), { server, stdin })
 const json = async (line: string) => JSON.parse((await run(`${line} --json`)).stdout)
 
 beforeAll(async () => {
-  server = await Fnd.start()
   for (const app of ['blog', 'shop'])
     await server.deploy('web', { source: 'export default () => 1' }, { app })
 })
-afterAll(() => server[Symbol.asyncDispose]())
 
 test('config set reads a file, whose values the arguments override', async () => {
   await run('config set shop B=3 --env-file -', '\ufeffA=1\rB=2\r')

@@ -1,20 +1,18 @@
 /** The CLI believes only fnd. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { FndClient } from '../../src/cli/client.ts'
 import { ownCommandVersion } from '../../src/store/state/codec.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { runCli } from './run-cli.ts'
 
 setDefaultTimeout(120_000)
 
-let fnd: Fnd
+const fnd = sharedFnd({ FND_SPARE_WORKERS: '0' })
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_SPARE_WORKERS: '0' })
   const version = async () => (await fetch(`${fnd.url}/version`)).headers.get('fnd-cluster-version')
   await until(async () => (await version()) === `${ownCommandVersion}`)
 })
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 const serve = (fetch: (request: Request) => Response | Promise<Response>) =>
   Bun.serve({ hostname: '127.0.0.1', port: 0, fetch })

@@ -1,28 +1,22 @@
 /** A backup holds a volume as it was, or says that it does not. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { chmodSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { buildBundleContent } from '../../src/bundler/content.ts'
 import { buildInputsOf, buildWarnings } from '../../src/cli/deploy/build/inputs.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
-import { Workspace } from './workspace.ts'
+import { sharedWorkspace, Workspace } from './workspace.ts'
 
 setDefaultTimeout(180_000)
 
 const ledger = new Ledger()
-let fnd: Fnd
-let user: Workspace
+const fnd = sharedFnd()
+const user = sharedWorkspace(fnd, ledgerFiles)
 beforeAll(async () => {
-  fnd = await Fnd.start()
-  user = new Workspace(fnd, ledgerFiles)
   await user.ok('deploy . --app shop --name web --volume data')
   await ledger.write(fnd)
-})
-afterAll(async () => {
-  user[Symbol.dispose]()
-  await fnd[Symbol.asyncDispose]()
 })
 
 const read = (name: string) => readFileSync(join(user.dir, name))

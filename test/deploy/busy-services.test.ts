@@ -1,13 +1,11 @@
 /** A web service gets only the queued calls that it can work on. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 /** A server with a number of workers, which responds with the most tasks it has had at once. */
 const server = (workers: number, taskMs: number) => `let free = ${workers}, tasks = 0, most = 0

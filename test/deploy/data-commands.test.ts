@@ -1,6 +1,6 @@
 /** Commands that copy or delete data say what they leave out, and lose nothing else. */
 import { Database } from 'bun:sqlite'
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { appendFileSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { streamOf } from '../../src/base/streams/adapters.ts'
@@ -10,16 +10,12 @@ import { encodeCommand, textOf } from '../../src/cli/apps/redis-copy/resp.ts'
 import { LocalSource } from '../../src/cli/apps/volumes/local-source.ts'
 import { encodePayload } from '../../src/redis/dump/payload.ts'
 import { bareEnv } from '../cli/run-cli.ts'
-import { binary, Fnd } from '../e2e/fnd.ts'
+import { binary, Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
 import { Workspace } from './workspace.ts'
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 async function createRedis(user: Workspace, app: string): Promise<RedisConnection> {
   await user.ok(`apps create ${app}`)

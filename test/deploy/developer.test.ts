@@ -1,17 +1,15 @@
 /** From `fnd init` over `fnd dev` and `fnd login` to a deploy. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { existsSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { binaries } from '../bundler/binaries.ts'
 import { bareEnv } from '../cli/run-cli.ts'
-import { binary, Fnd } from '../e2e/fnd.ts'
+import { binary, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
 const root = join(import.meta.dir, '../..')
-const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
-beforeAll(() => node.start())
-afterAll(() => node[Symbol.asyncDispose]())
+const node = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
 
 const unset = { env: { FND_URL: '', FND_TOKEN: '' } }
 

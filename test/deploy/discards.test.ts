@@ -1,15 +1,11 @@
 /** Every command that discards a database outside a volume names it, and asks on a terminal. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { runOnTerminal } from './terminal.ts'
 import { Workspace } from './workspace.ts'
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 /** Each instance of `web` responds with the content of its own database. */
 const project = {

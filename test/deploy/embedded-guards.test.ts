@@ -1,12 +1,10 @@
 /** What Node would forbid is forbidden on the embedded runtime too, or its deploy is refused. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const probes = {
   'probe.mjs': `export async function probe() {

@@ -1,33 +1,28 @@
 /** `fnd exec`, from the compiled command line to the sandbox. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { beforeAll, expect, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
 import { bareEnv, lineReader, runCli, spawnCli } from '../cli/run-cli.ts'
 import { clusterTimeoutMs, LocalCluster } from '../cluster-e2e/local-cluster.ts'
-import { binary, Fnd } from '../e2e/fnd.ts'
+import { binary, type Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { commandOf, isAlive, processIds } from '../processes.ts'
 import { until } from '../until.ts'
-import { respondsWith, Workspace } from './workspace.ts'
+import { respondsWith, sharedWorkspace, Workspace } from './workspace.ts'
 
-const server = new Fnd()
+const server = sharedFnd()
 const files = {
   'web/Procfile': 'web: node a.js',
   'web/a.js': "require('http').createServer((_, res) => res.end()).listen(process.env.PORT)",
   'web/note.txt': 'first',
   'plain.js': respondsWith('plain'),
 }
-const work = new Workspace(server, files)
+const work = sharedWorkspace(server, files)
 const deployFlags = '--app shop --memory 64 --no-check --min-instances 0'
 let path = ''
 
 beforeAll(async () => {
-  await server.start()
   await work.ok(`deploy web ${deployFlags} --config COLOUR=red`)
   await work.ok('secrets set shop KEY=hidden')
   path = `/fnd/v1/fns/${(await work.json('fns show shop/web')).id}/exec`
-})
-afterAll(async () => {
-  work[Symbol.dispose]()
-  await server[Symbol.asyncDispose]()
 })
 
 const argsOf = (...command: string[]) => ['exec', 'shop/web', '--', ...command]

@@ -1,16 +1,12 @@
 /** Secrets before a first deploy, and changes of variables that restart a database. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { runOnTerminal } from './terminal.ts'
 import { respondsWith, Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 /** `web` responds with its secret, and with the id of the database's process and its secret. */
 const shop = (name: string) => ({

@@ -1,17 +1,16 @@
 /** A service that holds state has no trial start: its deploy checks the real one. */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
-let fnd: Fnd
+const fnd = sharedFnd()
 /** Stands for a database. It records what each start of an app has found in its volume. */
 let database: Bun.Server<undefined>
 const rows: string[] = []
 let isDatabaseReady = true
 beforeAll(async () => {
-  fnd = await Fnd.start()
   database = Bun.serve({
     port: 0,
     hostname: '127.0.0.1',
@@ -21,10 +20,7 @@ beforeAll(async () => {
     },
   })
 })
-afterAll(async () => {
-  await database.stop()
-  await fnd[Symbol.asyncDispose]()
-})
+afterAll(() => database.stop())
 
 function installer(name: string, ending = ''): Record<string, string> {
   return {

@@ -1,13 +1,11 @@
 /** A `node:http` handler that fails never looks like a success, wherever it runs. */
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { beforeAll, beforeEach, describe, expect, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { enqueue, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const handler = `const fail = () => { throw new Error('not saved') }
 const ways = {

@@ -1,16 +1,12 @@
 /** A deploy's advice fits its command, and works when it is followed. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { respondsWith, Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 /** Responds with its secret and the file `data/note`, which a POST writes. */
 const web = {

@@ -1,14 +1,10 @@
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, test } from 'bun:test'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { stateOf, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
 
 /** The first attempt of a queued call never ends. */
 const handler = `async request => {

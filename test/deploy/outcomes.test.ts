@@ -1,14 +1,12 @@
 /** Deploys that overlap, are interrupted or are rolled back say what became of them. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Gate } from './gated-service.ts'
 import { Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 /** `status` is an expression, which may use `request`. */
 function service(word: string, status = '200'): Record<string, string> {

@@ -1,8 +1,8 @@
 /** The output of a failed start reaches only those who may read the function's logs. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { type Deployed, Fnd } from '../e2e/fnd.ts'
+import { beforeAll, expect, test } from 'bun:test'
+import { type Deployed, Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
-import { Workspace } from './workspace.ts'
+import { sharedWorkspace, Workspace } from './workspace.ts'
 
 type Fields = Record<string, string>
 
@@ -11,24 +11,17 @@ const source = `console.error('<b>${secret}'); process.exit(3)`
 const browser = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' }
 const bearer = (token: string): Fields => ({ authorization: `Bearer ${token}` })
 
-let fnd: Fnd
-let work: Workspace
+const fnd = sharedFnd()
+const work = sharedWorkspace(fnd, {
+  'web/Procfile': `web: echo ${secret}; exit 1`,
+  'job.js': source,
+  'echo.js': 'export default { fetch: request => Response.json([...request.headers]) }',
+})
 let broken: Deployed
 
 beforeAll(async () => {
-  fnd = await Fnd.start()
-  work = new Workspace(fnd, {
-    'web/Procfile': `web: echo ${secret}; exit 1`,
-    'job.js': source,
-    'echo.js': 'export default { fetch: request => Response.json([...request.headers]) }',
-  })
   broken = await fnd.deploy('broken', { source }, { app: 'shop' })
   await work.ok('deploy web --app shop --name web --host shop.example --no-check')
-})
-
-afterAll(async () => {
-  work[Symbol.dispose]()
-  await fnd[Symbol.asyncDispose]()
 })
 
 /** The status, headers and body as one text. */

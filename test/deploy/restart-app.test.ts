@@ -1,15 +1,11 @@
 /** `fnd restart` for a whole app. Jobs and seeds need Docker, and are in test/system/compose. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { respondsWith, Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd?.[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const server = `const fs = require('fs')
 if (fs.existsSync('data/broken')) process.exit(1)

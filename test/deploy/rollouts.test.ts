@@ -1,19 +1,17 @@
 /** Rollouts on a single node, through the command line and the API. */
-import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { afterEach, expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Gate } from './gated-service.ts'
 import { respondsWith, Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
+const fnd = sharedFnd()
 // A failed rollout would show in the status that another test reads.
 afterEach(async () => {
   const { items } = await fnd.api('GET', '/v2/apps')
   for (const { name } of items) await fnd.api('DELETE', `/v1/apps/${name}`)
 })
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 async function deployed(app: string, flags = '') {
   const gate = new Gate()

@@ -1,7 +1,7 @@
 /** Schedules that run a command, and the requests of those that do not. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import type { Files } from './base-workspace.ts'
 import { Workspace } from './workspace.ts'
@@ -10,13 +10,12 @@ setDefaultTimeout(180_000)
 
 const waitMs = 60_000
 const never = '0 0 1 1 *'
-let fnd: Fnd
+const fnd = sharedFnd()
 /** A job runs for as long as the test holds its request here. */
 const held = new Map<string, PromiseWithResolvers<Response>[]>()
 let gate: Bun.Server<undefined>
 
 beforeAll(async () => {
-  fnd = await Fnd.start()
   gate = Bun.serve({
     port: 0,
     idleTimeout: 0,
@@ -29,10 +28,7 @@ beforeAll(async () => {
   })
 })
 
-afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
-  await gate.stop(true)
-})
+afterAll(() => gate.stop(true))
 
 const server = (handler: string) =>
   `require('http').createServer((req, res) => { ${handler} }).listen(process.env.PORT)`

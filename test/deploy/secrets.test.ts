@@ -1,15 +1,13 @@
 /** Secrets and env files, through the compiled command line. */
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { Fnd } from '../e2e/fnd.ts'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { respondsWith, utf16, Workspace } from './workspace.ts'
 
-const fnd = new Fnd({ FND_LOG_LEVEL: 'debug' })
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd({ FND_LOG_LEVEL: 'debug' })
 
 test('a secret reaches the function, but appears in no response, file or log', async () => {
   using work = new Workspace(fnd, {

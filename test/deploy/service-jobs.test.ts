@@ -1,13 +1,11 @@
 /** Queued calls to a web service that time out or are cancelled, and their successors. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { enqueue, stateOf, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 /** Works until the test lets it finish, and ignores a closed connection. */
 const source = `const instance = crypto.randomUUID()

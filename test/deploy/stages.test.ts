@@ -1,16 +1,12 @@
 /** An app remembers its stage, so that staging does not replace production by mistake. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { runOnTerminal } from './terminal.ts'
 import { respondsWith, Workspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const project = (name: string) => ({
   'f.ts': respondsWith('f', 'PAY'),

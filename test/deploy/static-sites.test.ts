@@ -1,17 +1,17 @@
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { beforeAll, expect, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
 import { rmSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { brotliDecompressSync, gunzipSync } from 'node:zlib'
-import { Fnd } from '../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { rawGet } from './raw-get.ts'
-import { Workspace } from './workspace.ts'
+import { sharedWorkspace, Workspace } from './workspace.ts'
 
-const node = new Fnd()
+const node = sharedFnd()
 const script = 'console.log("hello")\n'.repeat(2000)
 const film = randomBytes(700_000)
 const many = Array.from({ length: 400 }, (_, at) => `many/${at}.txt`)
-const work = new Workspace(node, {
+const work = sharedWorkspace(node, {
   'outside.txt': 'secret',
   'web/index.html': 'home',
   'web/404.html': 'lost',
@@ -39,15 +39,10 @@ const get = at('web.shop.localhost')
 let fnId = ''
 
 beforeAll(async () => {
-  await node.start()
   const links = { out: '../outside.txt', env: '.env', loop: '.', latest: 'docs' }
   for (const [name, target] of Object.entries(links))
     symlinkSync(target, join(work.dir, 'web', name))
   fnId = (await work.json('deploy web --app shop --min-instances 1')).fn_id
-})
-afterAll(async () => {
-  work[Symbol.dispose]()
-  await node[Symbol.asyncDispose]()
 })
 
 test.each([

@@ -1,5 +1,5 @@
 /** Stored images as far as they need no daemon: archives, uploads, access and references. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { entryOfBytes, packTar } from '../../src/base/streams/tar.ts'
@@ -9,14 +9,12 @@ import { configForDaemon, parseImageConfig } from '../../src/store/bundles/image
 import { readSavedImage } from '../../src/store/bundles/images/saved.ts'
 import { buildIndex, completeEntries } from '../../src/store/bundles/trees/entries.ts'
 import { copyTree, framesOf, type SourceTree } from '../../src/store/bundles/trees/frames.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { Workspace } from './workspace.ts'
 
 type Files = Record<string, string | Uint8Array>
 
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const sha256 = (text: string) => Bun.SHA256.hash(text, 'hex')
 

@@ -1,34 +1,28 @@
 /** The command line with a token for one app. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
-import { respondsWith, Workspace } from './workspace.ts'
+import { respondsWith, sharedWorkspace } from './workspace.ts'
 
 setDefaultTimeout(120_000)
 
-const node = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
-let work: Workspace
-let token: string
-const ci = (env = {}) => ({ env: { FND_TOKEN: token, ...env } })
 const service = (word: string) =>
   `require('http').createServer((_, res) => res.end('${word}')).listen(process.env.PORT)`
+const node = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
+const work = sharedWorkspace(node, {
+  'pay/pay.ts': respondsWith('one'),
+  'echo.ts': `export default { fetch(request) {
+      console.log('called'); return Response.json(Object.fromEntries(request.headers)) } }`,
+  'site/Procfile': 'web: node server.js\nrelease: echo migrated\n',
+  'site/server.js': service('first'),
+  'project/app.yaml': 'name: shop\nfunctions:\n  list:\n    code: list.ts\n',
+  'project/list.ts': respondsWith('list'),
+})
+let token: string
+const ci = (env = {}) => ({ env: { FND_TOKEN: token, ...env } })
 
 beforeAll(async () => {
-  await node.start()
-  work = new Workspace(node, {
-    'pay/pay.ts': respondsWith('one'),
-    'echo.ts': `export default { fetch(request) {
-      console.log('called'); return Response.json(Object.fromEntries(request.headers)) } }`,
-    'site/Procfile': 'web: node server.js\nrelease: echo migrated\n',
-    'site/server.js': service('first'),
-    'project/app.yaml': 'name: shop\nfunctions:\n  list:\n    code: list.ts\n',
-    'project/list.ts': respondsWith('list'),
-  })
   token = (await work.json('tokens create ci --role deploy --app shop --ttl 90d')).token
-})
-afterAll(async () => {
-  work[Symbol.dispose]()
-  await node[Symbol.asyncDispose]()
 })
 
 function git(...args: string[]): string {

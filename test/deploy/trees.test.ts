@@ -1,10 +1,10 @@
 /** A web service's files, from the command line to the store and back. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { lstatSync, mkdirSync, symlinkSync, truncateSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { HashCache } from '../../src/bundler/directory/hash-cache.ts'
 import { ProgressBar } from '../../src/cli/deploy/upload/progress.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { packages, readTree } from '../store/sample-trees.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
@@ -12,12 +12,7 @@ import { Workspace } from './workspace.ts'
 const env = { FND_SPARE_WORKERS: '0', FND_MAX_BUNDLE_SIZE: '10MB' }
 const noise = Buffer.from(crypto.getRandomValues(new Uint8Array(30_000))).toString('hex')
 const project = { ...packages, Procfile: 'web: ./serve', 'fnd.json': '{}', noise }
-let fnd: Fnd
-
-beforeAll(async () => {
-  fnd = await Fnd.start(env)
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd(env)
 
 function workspaceOf(files: Record<string, string>): Workspace {
   const below = Object.entries(files).map(([path, text]) => [`site/${path}`, text])

@@ -1,13 +1,13 @@
 /** What an app sees of a request's path, query and conditions. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { connect } from 'node:net'
-import { Fnd } from '../e2e/fnd.ts'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { readAll } from '../http/serve.ts'
 import { rawGet } from './raw-get.ts'
-import { Workspace } from './workspace.ts'
+import { sharedWorkspace } from './workspace.ts'
 
-const node = new Fnd()
-const work = new Workspace(node, {
+const node = sharedFnd()
+const work = sharedWorkspace(node, {
   'api.cjs': `require('http').createServer(({ url, headers }, response) => {
     if ((headers['if-match'] ?? '"v1"') !== '"v1"') response.statusCode = 412
     if (headers['if-none-match'] === '"v1"') response.statusCode = 304
@@ -17,12 +17,6 @@ const work = new Workspace(node, {
   'web.js': 'export default { fetch: request => new Response(request.url) }',
   'lambda.js': `export const handler = async event =>
     ({ statusCode: 200, body: event.rawQueryString })`,
-})
-
-beforeAll(() => node.start())
-afterAll(async () => {
-  await node[Symbol.asyncDispose]()
-  work[Symbol.dispose]()
 })
 
 test('--keep-prefix passes the prefix on, and the deploy says what the app sees', async () => {

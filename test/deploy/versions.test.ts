@@ -1,17 +1,15 @@
 /** Function versions: rollbacks, canaries, retention and backups. */
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { versionsKept } from '../../src/store/state/kinds/versions.ts'
 import { clusterTimeoutMs, LocalCluster } from '../cluster-e2e/local-cluster.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { respondsWith, Workspace } from './workspace.ts'
 
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const post = { method: 'POST' }
 

@@ -1,16 +1,12 @@
 /** Adding, widening and narrowing the paths of a volume keeps what the app has written. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { Fnd } from '../e2e/fnd.ts'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
 import { Workspace } from './workspace.ts'
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 /** Runs the body of a request as a shell command in the instance. */
 const shellFiles = {

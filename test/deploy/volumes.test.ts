@@ -1,17 +1,13 @@
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { readdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { WireVolume } from '../../src/wire/volumes.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
 import { Workspace } from './workspace.ts'
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 /** Each call adds a character to a file in each directory, and responds with the files. */
 const counter = (...dirs: string[]) => `import fs from 'node:fs'

@@ -1,15 +1,13 @@
 /** Web services as the command line deploys them. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { chmodSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { bareEnv } from '../cli/run-cli.ts'
-import { binary, Fnd } from '../e2e/fnd.ts'
+import { binary, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
-const fnd = new Fnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
 
 const serving = (answer: string) =>
   `require('http').createServer((req, res) => res.end(${answer})).listen(process.env.PORT)`

@@ -1,14 +1,10 @@
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { descendants, Fnd } from '../e2e/fnd.ts'
+import { expect, test } from 'bun:test'
+import { descendants, Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { commandOf, isAlive } from '../processes.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const web = 'web: node web.js\n'
 const worker = 'worker: exec sh worker.sh\n'

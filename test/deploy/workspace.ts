@@ -3,6 +3,7 @@
 import { join } from 'node:path'
 import { bareEnv, type CliOptions } from '../cli/run-cli.ts'
 import { binary, type Fnd } from '../e2e/fnd.ts'
+import { shared } from '../shared.ts'
 import { until } from '../until.ts'
 import { BaseWorkspace, type Files } from './base-workspace.ts'
 
@@ -56,17 +57,22 @@ export class Workspace extends BaseWorkspace<CliOptions> {
     }
   }
 
-  /** Returns the body of a successful response, or else the status. */
   /** Calls a function by its id, with the admin token. Returns what `get` does. */
   invoke(url: string): Promise<string> {
     return this.get(url, { method: 'POST', headers: { 'fnd-invoke-key': this.#server.token } })
   }
 
+  /** Returns the body of a successful response, or else the status. */
   async get(url: string, init?: RequestInit): Promise<string> {
     const response = await fetch(new URL(url, this.#server.url), init)
     const text = await response.text()
     return response.ok ? text : String(response.status)
   }
+}
+
+/** A workspace for all tests of the file. */
+export function sharedWorkspace(server: Fnd, files: Files = {}): Workspace {
+  return shared(new Workspace(server, files))
 }
 
 /** Returns the source of a function that responds with a word and some environment variables. */

@@ -1,8 +1,8 @@
 /** Queued calls that crash, hang or are cancelled, and the calls around them. */
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { until } from '../until.ts'
-import { Fnd } from './fnd.ts'
+import { sharedFnd } from './fnd.ts'
 import { enqueue, stateOf, waitForResult } from './queued.ts'
 
 /** Does what the test tells it in each step, and ignores aborts. */
@@ -36,11 +36,7 @@ interface Step {
   readonly instance: string
 }
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 let count = 0
 

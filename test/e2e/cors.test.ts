@@ -1,6 +1,6 @@
 /** FND_CORS_ORIGINS, with functions that handle CORS themselves and functions that do not. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Fnd } from './fnd.ts'
+import { beforeAll, expect, test } from 'bun:test'
+import { sharedFnd } from './fnd.ts'
 
 const [listed, partner, stranger] = ['listed', 'partner', 'stranger'].map(
   name => `https://${name}.example`,
@@ -18,13 +18,11 @@ export default { fetch: ({ method }) => new Response(String(method === 'POST' ? 
 const open = `export default { fetch: () =>
   new Response('open', { headers: { 'access-control-allow-origin': '*' } }) }`
 
-let fnd: Fnd
+const fnd = sharedFnd({ FND_CORS_ORIGINS: listed })
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_CORS_ORIGINS: listed })
   for (const [name, source] of Object.entries({ own, plain, open }))
     await fnd.deploy(name, { source })
 })
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 const post = (path: string, origin: string) =>
   fetch(fnd.url + path, { method: 'POST', headers: { origin } })

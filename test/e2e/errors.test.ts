@@ -1,20 +1,17 @@
 /** Fn's status codes for failed calls, with process functions on the compiled binary. */
 
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { beforeAll, describe, expect, test } from 'bun:test'
 import { Workspace } from '../deploy/workspace.ts'
 import { until } from '../until.ts'
-import { type Deployed, Fnd, header, type RawResponse, raw } from './fnd.ts'
+import { type Deployed, Fnd, header, type RawResponse, raw, sharedFnd } from './fnd.ts'
 import { holdCalls } from './held-calls.ts'
 
-let fnd: Fnd
+const fnd = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
 let fn: Deployed
 
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
   fn = await fnd.deploy('contract', { fixture: 'contract.js', form: 'fdk' }, { timeout: 60 })
 })
-
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 function call(action: string, lines = '', path = '/t/e2e/contract'): Promise<RawResponse> {
   const head = `POST ${path} HTTP/1.1\r\nhost: f\r\nconnection: close\r\nx-do: ${action}\r\n`

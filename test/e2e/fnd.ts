@@ -2,6 +2,7 @@
  * End-to-end helpers: run the compiled fnd, deploy through its API, inspect its processes, and send
  * raw HTTP.
  */
+import { beforeAll } from 'bun:test'
 import { createHash } from 'node:crypto'
 import {
   existsSync,
@@ -21,6 +22,7 @@ import { allPids, killAll, pidsWithEnv } from '../../src/exec/process/proc.ts'
 import { checkedFetch, type Release } from '../api/responses.ts'
 import { Launcher } from '../launcher.ts'
 import { isAlive } from '../processes.ts'
+import { shared } from '../shared.ts'
 import { isBelowFloor } from '../system/upgrade/releases.ts'
 import { until } from '../until.ts'
 
@@ -236,6 +238,13 @@ export class Fnd extends Launcher implements AsyncDisposable {
       .flatMap(name => readFileSync(join(this.dir, name), 'utf8').split('\n'))
       .filter(line => line.includes('because of a bug in fnd'))
   }
+}
+
+/** A node that runs from before the first test of the file until after its last. */
+export function sharedFnd(env: Readonly<Record<string, string>> = {}): Fnd {
+  const fnd = shared(new Fnd(env))
+  beforeAll(() => fnd.start())
+  return fnd
 }
 
 /** Returns the cgroups that fnd created for this data directory, in every hierarchy. */

@@ -1,8 +1,8 @@
 /** How instances stop, what leaves them running, and what they are given at their start. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { isAlive } from '../processes.ts'
 import { until } from '../until.ts'
-import { type Deployed, Fnd, RawConnection } from './fnd.ts'
+import { type Deployed, Fnd, RawConnection, sharedFnd } from './fnd.ts'
 
 setDefaultTimeout(120_000)
 
@@ -20,14 +20,8 @@ const gateServer = Bun.serve({
 const gate = (name: string) => `fetch('${gateServer.url}${name}')`
 const reached = (name: string) => until(() => gates.has(name), `a function waits at ${name}`)
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
-  await gateServer.stop(true)
-})
+const fnd = sharedFnd()
+afterAll(() => gateServer.stop(true))
 
 const get = async (url: string) => (await fetch(url)).text()
 const change = (fn: Deployed, fields: object, node = fnd) =>

@@ -1,13 +1,12 @@
 /** Calls by id and by trigger on the compiled binary: request and response headers, and routing. */
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
-import { type Deployed, Fnd, header, parseRawResponse, RawConnection, raw } from './fnd.ts'
+import { beforeAll, describe, expect, test } from 'bun:test'
+import { type Deployed, header, parseRawResponse, RawConnection, raw, sharedFnd } from './fnd.ts'
 
-let fnd: Fnd
+const fnd = sharedFnd()
 let fn: Deployed
 let worker: Deployed
 
 beforeAll(async () => {
-  fnd = await Fnd.start()
   fn = await fnd.deploy('contract', { fixture: 'contract.js', form: 'fdk' })
   worker = await fnd.deploy('worker', {
     source: `export default {
@@ -24,8 +23,6 @@ beforeAll(async () => {
     }`,
   })
 })
-
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 const close = 'connection: close\r\n'
 

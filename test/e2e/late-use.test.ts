@@ -1,7 +1,7 @@
 /** What a `fetch` handler can still do with its request after its response, or without a caller. */
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { beforeAll, describe, expect, test } from 'bun:test'
 import { until } from '../until.ts'
-import { type Deployed, Fnd } from './fnd.ts'
+import { type Deployed, sharedFnd } from './fnd.ts'
 
 const source = `const seen = {}
 export default {
@@ -27,15 +27,13 @@ export default {
   },
 }`
 
-let fnd: Fnd
+const fnd = sharedFnd()
 let fn: Deployed
 let count = 0
 
 beforeAll(async () => {
-  fnd = await Fnd.start()
   fn = await fnd.deploy('late', { source }, { settings: { concurrency: 8, 'max-instances': 1 } })
 })
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 const urlWith = (query: string) => fn.url + query
 const reportOf = async (key: number) =>

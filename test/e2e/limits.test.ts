@@ -1,26 +1,23 @@
 /** Every limit of configuration.md that a caller can reach, and the response at that limit. */
 
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { beforeAll, describe, expect, test } from 'bun:test'
 import { until } from '../until.ts'
-import { type Deployed, Fnd, parseRawResponse, RawConnection, raw } from './fnd.ts'
+import { type Deployed, Fnd, parseRawResponse, RawConnection, raw, sharedFnd } from './fnd.ts'
 import { holdCalls } from './held-calls.ts'
 import { upload } from './transfer.ts'
 
-let fnd: Fnd
+const fnd = sharedFnd({
+  FN_MAX_REQUEST_SIZE: '100000',
+  FN_MAX_RESPONSE_SIZE: '200000',
+  FN_MAX_HDR_RESPONSE_SIZE: '4096',
+  FN_MAX_REQUEST_HEADER_SIZE: '65536',
+})
 let fn: Deployed
 
 beforeAll(async () => {
-  fnd = await Fnd.start({
-    FN_MAX_REQUEST_SIZE: '100000',
-    FN_MAX_RESPONSE_SIZE: '200000',
-    FN_MAX_HDR_RESPONSE_SIZE: '4096',
-    FN_MAX_REQUEST_HEADER_SIZE: '65536',
-  })
   const settings = { 'max-instances': 1 }
   fn = await fnd.deploy('contract', { fixture: 'contract.js', form: 'fdk' }, { settings })
 })
-
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 const head = (lines: string) => `POST /t/e2e/contract HTTP/1.1\r\nhost: f\r\n${lines}`
 

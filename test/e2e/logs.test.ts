@@ -1,22 +1,21 @@
 /** Function logs and the access log of the compiled binary, across a restart. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { cli } from '../cluster-e2e/local-cluster.ts'
 import { until } from '../until.ts'
-import { type Deployed, Fnd } from './fnd.ts'
+import { type Deployed, sharedFnd } from './fnd.ts'
 
 setDefaultTimeout(60_000)
 
 const source = `export default () => { console.log('paying'); console.error('Card DECLINED'); return 'ok' }`
-let fnd: Fnd
+const fnd = sharedFnd({ FND_ACCESS_LOG: 'on', FND_TRUSTED_PROXIES: '127.0.0.1' })
 let pay: Deployed
 /** One test deletes it. */
 let old: Deployed
 let callId: string
 
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_ACCESS_LOG: 'on', FND_TRUSTED_PROXIES: '127.0.0.1' })
   pay = await fnd.deploy('pay', { source }, { app: 'shop' })
   const headers = { 'x-forwarded-for': '203.0.113.7' }
   callId = (await fetch(`${pay.url}?secret=1`, { headers })).headers.get('fn-call-id') ?? ''
@@ -30,7 +29,6 @@ beforeAll(async () => {
   await fnd.stop()
   await fnd.start()
 }, 60_000)
-afterAll(() => fnd?.[Symbol.asyncDispose]())
 
 test('one command finds an error from before the restart', async () => {
   const { stdout } = await cli(fnd, 'logs', '--since', '1d', '--grep', 'declined', '-i')

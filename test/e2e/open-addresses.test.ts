@@ -1,15 +1,13 @@
 /** The log and `fnd doctor` are compared with the kernel's list of listening sockets. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { runCli } from '../cli/run-cli.ts'
 import { until } from '../until.ts'
-import { Fnd, openFiles } from './fnd.ts'
+import { Fnd, openFiles, sharedFnd } from './fnd.ts'
 
 setDefaultTimeout(120_000)
 
-const fnd = new Fnd({ FND_LISTEN: '0.0.0.0:0', FND_SPARE_WORKERS: '0', FND_ADMIN_LISTN: ':9000' })
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd({ FND_LISTEN: '0.0.0.0:0', FND_SPARE_WORKERS: '0', FND_ADMIN_LISTN: ':9000' })
 
 function listening({ pid }: Fnd): string[] {
   const files = openFiles(pid)

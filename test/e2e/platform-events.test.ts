@@ -1,16 +1,12 @@
 /** Workers and Lambda handlers behind a real node's queue, schedules and triggers. */
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { until } from '../until.ts'
-import { Fnd } from './fnd.ts'
+import { sharedFnd } from './fnd.ts'
 import { command, deployFiles, examplesOf } from './project.ts'
 import { enqueue, stateOf, waitForResult } from './queued.ts'
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000', FND_TRUSTED_PROXIES: '127.0.0.1' })
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: '60000', FND_TRUSTED_PROXIES: '127.0.0.1' })
 
 async function deploy(name: string, code: string) {
   const url = await deployFiles(fnd, { [`${name}.js`]: code }, `${name}.js`)

@@ -2,8 +2,8 @@
  * Starts a node with a 2 MB request limit and two functions: `hints`, which sends 103 Early Hints,
  * and `echo`. Both set hop-by-hop headers. Shared by public-port.test.ts and early-hints.test.ts.
  */
-import { afterAll, beforeAll } from 'bun:test'
-import { Fnd, programOf } from './fnd.ts'
+import { beforeAll } from 'bun:test'
+import { programOf, sharedFnd } from './fnd.ts'
 
 const earlyHintsProgram =
   programOf(`require('node:net').createServer(socket => socket.on('data', () => {
@@ -12,12 +12,10 @@ const earlyHintsProgram =
     'X-Hop: 1\\r\\nX-Hop2: 1\\r\\nX-Kept: 1\\r\\nContent-Length: 2\\r\\n\\r\\nok')
 })).listen(Number(process.env.PORT), '127.0.0.1')`)
 
-export let fnd: Fnd
+export const fnd = sharedFnd({ FND_MAX_REQUEST_SIZE: '2000000' })
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_MAX_REQUEST_SIZE: '2000000' })
   await fnd.deploy('hints', earlyHintsProgram)
   const source = `export default { fetch: async request => new Response(await request.text(),
     { headers: { connection: 'x-hop', 'x-hop': '1', 'x-kept': '1' } }) }`
   await fnd.deploy('echo', { source })
 })
-afterAll(() => fnd[Symbol.asyncDispose]())

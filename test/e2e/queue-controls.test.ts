@@ -1,26 +1,16 @@
 /** Pausing, limiting, searching and moving queued calls, through the compiled command line. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import type { WireCall } from '../../src/wire/calls.ts'
-import { respondsWith, Workspace } from '../deploy/workspace.ts'
+import { respondsWith, sharedWorkspace, Workspace } from '../deploy/workspace.ts'
+import { shared } from '../shared.ts'
 import { until } from '../until.ts'
-import { binary, Fnd } from './fnd.ts'
+import { binary, sharedFnd } from './fnd.ts'
 import { detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
 
-const observer = new Observer()
+const observer = shared(new Observer())
 const later = { 'fnd-delay': '1h' }
-let fnd: Fnd
-let work: Workspace
-
-beforeAll(async () => {
-  fnd = await Fnd.start()
-  work = new Workspace(fnd, { 'mail.js': respondsWith('sent', 'FN_FN_NAME') })
-})
-
-afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
-  observer[Symbol.dispose]()
-  work[Symbol.dispose]()
-})
+const fnd = sharedFnd()
+const work = sharedWorkspace(fnd, { 'mail.js': respondsWith('sent', 'FN_FN_NAME') })
 
 const statusOf = async (url: string, method = 'GET') => (await fetch(url, { method })).status
 

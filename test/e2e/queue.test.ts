@@ -1,23 +1,18 @@
 /** The durable queue of one node, as callers and owners use it. */
 
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { beforeAll, describe, expect, test } from 'bun:test'
+import { shared } from '../shared.ts'
 import { until } from '../until.ts'
-import { type Deployed, Fnd } from './fnd.ts'
+import { type Deployed, Fnd, sharedFnd } from './fnd.ts'
 import { cli, detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
 
-const observer = new Observer()
+const observer = shared(new Observer())
 const later = { 'fnd-delay': '1h' }
-let fnd: Fnd
+const fnd = sharedFnd({ FND_CALLBACK_HOSTS: observer.host, FND_QUEUE_MAX_BODY: '1000000' })
 let fn: Deployed
 
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_CALLBACK_HOSTS: observer.host, FND_QUEUE_MAX_BODY: '1000000' })
   fn = await observer.deploy(fnd, 'job')
-})
-
-afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
-  observer[Symbol.dispose]()
 })
 
 const run = async (...args: Parameters<typeof enqueue>) =>

@@ -2,20 +2,16 @@
  * Recall of calls that were sent to an instance but have not started when another call blocks it.
  */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { rmSync, writeFileSync } from 'node:fs'
 import { until } from '../until.ts'
-import { Fnd } from './fnd.ts'
+import { sharedFnd } from './fnd.ts'
 import { deployFiles } from './project.ts'
 
 setDefaultTimeout(120_000)
 const timeoutMs = 60_000
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: String(timeoutMs) })
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: String(timeoutMs) })
 
 /** The call after one with `x-until` spins until that file exists. Later calls are counted. */
 const handler = `

@@ -1,17 +1,15 @@
 /** The command line explains a refusal with its cause and a next step. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { beforeAll, expect, test } from 'bun:test'
 import { markSuperseded } from '../../src/cluster/recovery/markers.ts'
 import { cli, deploy } from '../tls/clients.ts'
-import { Fnd } from './fnd.ts'
+import { Fnd, sharedFnd } from './fnd.ts'
 
 const source = 'export default () => 1'
-let fnd: Fnd
+const fnd = sharedFnd()
 
 beforeAll(async () => {
-  fnd = await Fnd.start()
   await deploy(fnd, 'site', source, '--app', 'shop', '--url', fnd.url)
 })
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 test('a call that was rejected before it ran does not point to its logs', async () => {
   const { err } = await cli(

@@ -1,19 +1,18 @@
 /** Small programs that rely on ordinary runtime behaviour, deployed by the compiled fnd. */
 
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
+import { afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { dirname, join } from 'node:path'
 import { until } from '../until.ts'
-import { binary, Fnd, programOf, raw } from './fnd.ts'
+import { binary, programOf, raw, sharedFnd } from './fnd.ts'
 import { command, deployFiles, type Files } from './project.ts'
 import { growthBytes, upload } from './transfer.ts'
 
 const mib = 2 ** 20
 
-let fnd: Fnd
+const fnd = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
 beforeAll(async () => {
-  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
   mkdirSync(join(fnd.dir, 'project'))
 })
 // Without control groups, the node polls the memory of every instance, which adds up.
@@ -22,7 +21,6 @@ afterEach(async () => {
     await fnd.api('DELETE', `/v2/apps/${id}`)
   }
 })
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 /** Writes the files to the directory `name`, and deploys `target` in it as `default/<name>`. */
 function deploy(name: string, files: Files, target = 'main.ts', ...flags: string[]) {

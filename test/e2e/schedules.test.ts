@@ -1,24 +1,16 @@
 /** Schedules through the compiled command line: their requests, controls and adoption. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { WireCall } from '../../src/wire/calls.ts'
 import { Workspace } from '../deploy/workspace.ts'
+import { shared } from '../shared.ts'
 import { until } from '../until.ts'
-import { type Deployed, Fnd } from './fnd.ts'
+import { type Deployed, sharedFnd } from './fnd.ts'
 import { cli, enqueue, Observer, waitForResult } from './queued.ts'
 
-const observer = new Observer()
-let fnd: Fnd
-
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-
-afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
-  observer[Symbol.dispose]()
-})
+const observer = shared(new Observer())
+const fnd = sharedFnd()
 
 const show = `async request => Response.json({
   method: request.method,

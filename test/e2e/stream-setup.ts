@@ -2,18 +2,17 @@
  * Starts a node with two functions: `contract` (fixtures/contract.js), and `worker`, which streams
  * responses and counts aborts. Shared by stream.test.ts and gigabyte.test.ts.
  */
-import { afterAll, beforeAll } from 'bun:test'
-import { type Deployed, Fnd } from './fnd.ts'
+import { beforeAll } from 'bun:test'
+import { type Deployed, sharedFnd } from './fnd.ts'
 
 export const gib = 1 << 30
 export const mib = 1 << 20
 
-export let fnd: Fnd
+export const fnd = sharedFnd()
 export let fn: Deployed
 export let worker: Deployed
 
 beforeAll(async () => {
-  fnd = await Fnd.start()
   fn = await fnd.deploy('contract', { fixture: 'contract.js', form: 'fdk' }, { timeout: 60 })
   worker = await fnd.deploy(
     'worker',
@@ -56,8 +55,6 @@ beforeAll(async () => {
     { timeout: 60, settings: { concurrency: 10 } },
   )
 })
-
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 export const head = (lines: string, name = 'contract', method = 'POST') =>
   `${method} /t/e2e/${name} HTTP/1.1\r\nhost: f\r\n${lines}`

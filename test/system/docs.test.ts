@@ -1,10 +1,10 @@
 /** The manual's examples that need a system package: python3, a C compiler, or Node in /usr. */
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { Workspace } from '../deploy/workspace.ts'
-import { Fnd } from '../e2e/fnd.ts'
+import { sharedFnd } from '../e2e/fnd.ts'
 import { examplesOf } from '../e2e/project.ts'
 import { withClosedHost } from '../launcher.ts'
 
@@ -13,9 +13,7 @@ const examples = Object.fromEntries([
   ...examplesOf('docs/topics/existing-code.md'),
 ])
 
-const node = new Fnd({ ...withClosedHost, FND_HOT_START_TIMEOUT_MSECS: '60000' })
-beforeAll(() => node.start())
-afterAll(() => node[Symbol.asyncDispose]())
+const node = sharedFnd({ ...withClosedHost, FND_HOT_START_TIMEOUT_MSECS: '60000' })
 
 test('the Python server is deployed unchanged and says hello', async () => {
   using work = new Workspace(node, { 'app.py': examples['app.py'] ?? '' })

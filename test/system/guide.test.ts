@@ -10,7 +10,7 @@ import { parse } from 'yaml'
 import type { WireCall } from '../../src/wire/calls.ts'
 import { bareEnv } from '../cli/run-cli.ts'
 import { Workspace } from '../deploy/workspace.ts'
-import { binary, Fnd } from '../e2e/fnd.ts'
+import { binary, sharedFnd } from '../e2e/fnd.ts'
 import { examplesOf } from '../e2e/project.ts'
 import { enqueue, stateOf, waitForResult } from '../e2e/queued.ts'
 import { withClosedHost } from '../launcher.ts'
@@ -23,12 +23,11 @@ const pages = names.map(name => `docs/guide/${name}.md`)
 const blocks = new ShellBlocks(pages)
 
 const photo = Uint8Array.from({ length: 200_000 }, (_, at) => at % 256)
-const node = new Fnd({ ...withClosedHost, FND_HOT_START_TIMEOUT_MSECS: '60000' })
+const node = sharedFnd({ ...withClosedHost, FND_HOT_START_TIMEOUT_MSECS: '60000' })
 let work: Workspace
 const payment = () => `${node.url}/t/shop/payment`
 
 beforeAll(async () => {
-  await node.start()
   work = new Workspace(node, {
     ...Object.fromEntries(pages.flatMap(page => [...examplesOf(page)])),
     'photo.jpg': photo,
@@ -46,10 +45,7 @@ beforeAll(async () => {
   symlinkSync(binary, join(work.dir, 'bin/fnd'))
 })
 
-afterAll(async () => {
-  await node[Symbol.asyncDispose]()
-  work[Symbol.dispose]()
-})
+afterAll(() => work[Symbol.dispose]())
 
 /** Runs the next block of a section, and returns its output. */
 function run(heading: string, variables = {}): Promise<string> {

@@ -1,9 +1,9 @@
 /** Tests the compiled binary with a certificate file. test/system/tls covers curl and ACME. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { once } from 'node:events'
 import { connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
-import { Fnd } from '../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { readAll } from '../http/serve.ts'
 import { freePort } from '../launcher.ts'
 import { deploy } from './clients.ts'
@@ -11,12 +11,7 @@ import { localhostFiles, localhostPem } from './localhost.ts'
 
 const plainPort = await freePort()
 const tls = { FND_TLS_CERT_FILE: localhostFiles.cert, FND_TLS_KEY_FILE: localhostFiles.key }
-let fnd: Fnd
-
-beforeAll(async () => {
-  fnd = await Fnd.start({ ...tls, FND_REDIRECT_LISTEN: `127.0.0.1:${plainPort}` })
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd({ ...tls, FND_REDIRECT_LISTEN: `127.0.0.1:${plainPort}` })
 
 test('the command line deploys over HTTPS, and the function sees its https URL', async () => {
   await deploy(fnd, 'echo', 'export default { fetch: request => new Response(request.url) }')

@@ -1,21 +1,16 @@
 /** One node without a collector, and one whose collector fails. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { enqueue, Observer, waitForResult } from '../e2e/queued.ts'
+import { shared } from '../shared.ts'
 import { until } from '../until.ts'
 
 setDefaultTimeout(120_000)
 
 const trace = { traceparent: `00-${'ab'.repeat(16)}-${'cd'.repeat(8)}-01`, tracestate: 'a=1, b=2' }
 const patient = { FND_HOT_START_TIMEOUT_MSECS: '60000', FND_SPARE_WORKERS: '0' }
-const fnd = new Fnd({ ...patient, FND_MAX_WAITING_PER_FN: '1' })
-const observer = new Observer()
-
-beforeAll(() => fnd.start())
-afterAll(async () => {
-  observer[Symbol.dispose]()
-  await fnd[Symbol.asyncDispose]()
-})
+const fnd = sharedFnd({ ...patient, FND_MAX_WAITING_PER_FN: '1' })
+const observer = shared(new Observer())
 
 test('without a collector, the context passes unchanged through a batch and a retry', async () => {
   const fn = await observer.deploy(fnd, 'job', { 'on-success': observer.hook })

@@ -1,14 +1,12 @@
 /** Deploys that are killed, or that fail or wait while another one runs. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { sharedFnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Gate } from '../gated-service.ts'
 import { respondsWith, Workspace } from '../workspace.ts'
 
 setDefaultTimeout(120_000)
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const project = (app: string, more = '') =>
   `name: ${app}\nfunctions:\n  pay:\n    code: pay.js\n${more}`

@@ -1,24 +1,16 @@
 /** Compose deploys that fail and are repeated, or that wait for each other. */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { sharedDockerNode } from '../docker/shared.ts'
 
 setDefaultTimeout(300_000)
-const resources = new AsyncDisposableStack()
-let fnd: Fnd
-let options: { env: Record<string, string> }
 
-beforeAll(async () => {
-  const { host, docker } = resources.use(await Daemon.start({ bridge: true }))
-  await makeServiceImage(docker, 'httpd', 'box:1', ['CMD ["httpd", "-f", "-p", "8080"]'])
-  options = { env: { DOCKER_HOST: host } }
-  fnd = resources.use(await Fnd.start({ DOCKER_HOST: host, FND_NETWORK_POOL_SIZE: '0' }))
-  resources.defer(async () => void (await fnd.stop()))
-})
-afterAll(() => resources.disposeAsync())
+const { daemon, fnd } = await sharedDockerNode(docker =>
+  makeServiceImage(docker, 'httpd', 'box:1', ['CMD ["httpd", "-f", "-p", "8080"]']),
+)
+const options = { env: { DOCKER_HOST: daemon.host } }
 
 const box = 'image: box:1, pull_policy: never, stop_signal: SIGKILL'
 const awaitGo = 'until [ -e /data/go ]; do sleep 0.1; done'

@@ -1,24 +1,17 @@
 /** Deploys that lack a file or a profile of the last one. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { runOnTerminal } from '../../deploy/terminal.ts'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { sharedDockerNode } from '../docker/shared.ts'
 
 setDefaultTimeout(400_000)
 
-const resources = new AsyncDisposableStack()
-let fnd: Fnd
-beforeAll(async () => {
-  const daemon = resources.use(await Daemon.start({ bridge: true }))
-  await makeServiceImage(daemon.docker, 'httpd', 'box:1', [
+const { fnd } = await sharedDockerNode(docker =>
+  makeServiceImage(docker, 'httpd', 'box:1', [
     'CMD httpd -p 80 -h /tmp; exec httpd -f -p 81 -h /www',
-  ])
-  fnd = resources.use(await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  resources.defer(async () => void (await fnd.stop()))
-})
-afterAll(() => resources.disposeAsync())
+  ]),
+)
 
 const page = 'hello from httpd'
 const hintIn = (text: string): string => /: fnd (deploy .*)/.exec(text)?.[1] ?? 'no hint'

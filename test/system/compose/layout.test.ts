@@ -1,28 +1,16 @@
 /** The subfolders, links and stated modes of mounts, mostly with Laravel's layout. */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { mkdirSync, readdirSync, readlinkSync, rmSync, statSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { sharedDockerNode } from '../docker/shared.ts'
 import { MountingStack, makeShellImage, shellScript, shellService } from './mounting-stack.ts'
 
 setDefaultTimeout(400_000)
 
-const resources = new AsyncDisposableStack()
-let daemon: Daemon
-let fnd: Fnd
-
-beforeAll(async () => {
-  daemon = resources.use(await Daemon.start({ bridge: true }))
-  await makeShellImage(daemon.docker)
-  fnd = resources.use(new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  await fnd.start()
-  resources.defer(async () => void (await fnd.stop()))
-})
-afterAll(() => resources.disposeAsync())
+const { daemon, fnd } = await sharedDockerNode(makeShellImage)
 
 const laravel = {
   'public/index.php': 'home',

@@ -1,28 +1,16 @@
 /** Files and folders of a project that services can write, and private keys. */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { chmodSync, chownSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImages } from '../docker/service-images.ts'
+import { sharedDockerNode } from '../docker/shared.ts'
 import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
 
 setDefaultTimeout(400_000)
 
-const resources = new AsyncDisposableStack()
-let daemon: Daemon
-let fnd: Fnd
-
-beforeAll(async () => {
-  daemon = resources.use(await Daemon.start({ bridge: true }))
-  await makeShellImage(daemon.docker)
-  fnd = resources.use(new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  await fnd.start()
-  resources.defer(async () => void (await fnd.stop()))
-})
-afterAll(() => resources.disposeAsync())
+const { daemon, fnd } = await sharedDockerNode(makeShellImage)
 
 test('writes are shared, and outlast a crash, a deploy, a rollback and a backup', async () => {
   const files = { 'app/code': '1', 'app/old': '1', 'app/public/logo': '1', 'site.conf': '1' }

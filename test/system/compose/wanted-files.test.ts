@@ -1,27 +1,16 @@
 /** A folder that a job and several services mount has one version, whatever fails in between. */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { Daemon } from '../docker/daemon.ts'
+import { sharedDockerNode } from '../docker/shared.ts'
 import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
 import { loadingService, SharedFolderStack, sharingServices } from './shared-folder.ts'
 
 setDefaultTimeout(400_000)
 
-const resources = new AsyncDisposableStack()
-let fnd: Fnd
-
-beforeAll(async () => {
-  const daemon = resources.use(await Daemon.start({ bridge: true }))
-  await makeShellImage(daemon.docker)
-  fnd = resources.use(new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  await fnd.start()
-  resources.defer(async () => void (await fnd.stop()))
-})
-afterAll(() => resources.disposeAsync())
+const { fnd } = await sharedDockerNode(makeShellImage)
 
 test('a failed job puts the files back, and its repeat and a rollback get their own', async () => {
   using stack = new SharedFolderStack(fnd, 'shop', { 'site/old': 'old' })

@@ -1,30 +1,15 @@
 /** What a deploy passes to a Docker build, and what it leaves in the builder's daemon. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { chmodSync } from 'node:fs'
 import { join } from 'node:path'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from './daemon.ts'
 import { makeImages } from './images.ts'
-
-let daemon: Daemon
-let fnd: Fnd
-let env: Record<string, string>
+import { sharedDockerNode } from './shared.ts'
 
 setDefaultTimeout(180_000)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, ['busybox'])
-  env = { DOCKER_HOST: daemon.host }
-  fnd = await Fnd.start(env)
-})
-
-afterAll(async () => {
-  await fnd?.stop()
-  await fnd?.[Symbol.asyncDispose]()
-  await daemon?.stop()
-})
+const { daemon, fnd } = await sharedDockerNode(docker => makeImages(docker, ['busybox']), {})
+const env = { DOCKER_HOST: daemon.host }
 
 const stage = (name: string) => `FROM busybox:1 AS ${name}
 ARG COLOUR=grey

@@ -2,28 +2,16 @@
  * Dockerfiles in the shapes that Rails, Next.js and Django projects have. Shell scripts stand in
  * for the frameworks, and do what matters to a deploy.
  */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { makeServiceImages } from './service-images.ts'
-
-let daemon: Daemon
-let fnd: Fnd
+import { sharedDockerNode } from './shared.ts'
 
 setDefaultTimeout(180_000)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeServiceImages(daemon.docker, ['httpd'])
-  fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_HOT_START_TIMEOUT_MSECS: '1000' })
-})
-
-afterAll(async () => {
-  await fnd?.stop()
-  await fnd?.[Symbol.asyncDispose]()
-  await daemon?.stop()
+const { daemon, fnd } = await sharedDockerNode(docker => makeServiceImages(docker, ['httpd']), {
+  FND_HOT_START_TIMEOUT_MSECS: '1000',
 })
 
 const script = (...lines: string[]): string => `#!/bin/sh -e\n${lines.join('\n')}\n`

@@ -1,6 +1,6 @@
 /** Tests what the other container tests rely on without showing it: refusals and clean-up. */
 
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { describe, expect, test } from 'bun:test'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { $ } from 'bun'
@@ -10,15 +10,9 @@ import { Daemon } from './daemon.ts'
 import { followProgress, makeImages } from './images.ts'
 import { removeLeftovers } from './leftovers.ts'
 import { Registry } from './registry.ts'
+import { sharedDaemon } from './shared.ts'
 
-let daemon: Daemon
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, ['fn-static'])
-})
-afterAll(async () => {
-  await daemon?.stop()
-})
+const daemon = await sharedDaemon(docker => makeImages(docker, ['fn-static']))
 
 describe('registry', () => {
   test('an image is pushed and pulled, with the password and only with it', async () => {

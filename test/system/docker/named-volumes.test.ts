@@ -1,10 +1,9 @@
 /** Services that share named volumes, on one node. scripts/shared-volume-drill.ts uses three. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { chmodSync, chownSync, cpSync, readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { beginFill } from '../../../src/volumes/mounting/filling.ts'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import {
   db,
   makeStackImages,
@@ -13,20 +12,9 @@ import {
   stackFiles,
   web,
 } from '../../volumes/shared-stack.ts'
-import { Daemon } from './daemon.ts'
+import { sharedDockerNode } from './shared.ts'
 
-const resources = new AsyncDisposableStack()
-let daemon: Daemon
-let fnd: Fnd
-
-beforeAll(async () => {
-  daemon = resources.use(await Daemon.start({ bridge: true }))
-  await makeStackImages(daemon.docker)
-  fnd = resources.use(new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  await fnd.start()
-  resources.defer(async () => void (await fnd.stop()))
-}, 120_000)
-afterAll(() => resources.disposeAsync(), 120_000)
+const { daemon, fnd } = await sharedDockerNode(makeStackImages)
 
 test('two services share files through a deploy, a crash, a restore and a copy', async () => {
   using work = new Workspace(fnd, { ...stackFiles, robots: 'none', 'old/photo': 'old' })

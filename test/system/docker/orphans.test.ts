@@ -1,5 +1,5 @@
 /** Each procedure that gives a node other ids, after a crash that its containers have outlived. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { readFileSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { $ } from 'bun'
@@ -8,22 +8,17 @@ import { binary, Fnd } from '../../e2e/fnd.ts'
 import { reservePeerPort } from '../../launcher.ts'
 import { until } from '../../until.ts'
 import { binaryOf, releaseOf } from '../upgrade/releases.ts'
-import { Daemon } from './daemon.ts'
 import { notingProject, notingServer } from './noting-server.ts'
 import { makeServiceImage } from './service-images.ts'
+import { sharedDaemon } from './shared.ts'
 
 setDefaultTimeout(600_000)
 
 const stoppedInOrder = 'started\nstopped\n'
-let daemon: Daemon
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  const files = { '/server': notingServer }
-  await makeServiceImage(daemon.docker, 'httpd', 'server:1', ['CMD ["/server"]'], files)
-})
-
-afterAll(() => daemon[Symbol.asyncDispose]())
+const daemon = await sharedDaemon(docker =>
+  makeServiceImage(docker, 'httpd', 'server:1', ['CMD ["/server"]'], { '/server': notingServer }),
+)
 
 const docker = async (...args: string[]) =>
   (await $`docker -H ${daemon.host} ${args}`.text()).split('\n').filter(Boolean)

@@ -1,28 +1,14 @@
 /** Which services of a project follow their tags, with a real daemon and registry. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { alwaysFreshMs } from '../../../src/exec/docker/images/images.ts'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from './daemon.ts'
+import { shared } from '../../shared.ts'
 import { Registry } from './registry.ts'
 import { makeServiceImage } from './service-images.ts'
+import { sharedDockerNode } from './shared.ts'
 
-let daemon: Daemon
-let registry: Registry
-let fnd: Fnd
-
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  registry = await Registry.start({ address: daemon.gateway ?? '' })
-  fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-}, 120_000)
-
-afterAll(async () => {
-  await fnd.stop()
-  await fnd[Symbol.asyncDispose]()
-  await registry.stop()
-  await daemon.stop()
-}, 120_000)
+const { daemon, fnd } = await sharedDockerNode()
+const registry = shared(await Registry.start({ address: daemon.gateway ?? '' }))
 
 /** The image prints `text` at each start, and keeps it in /text. */
 async function publish(name: string, text: string): Promise<void> {

@@ -1,32 +1,20 @@
 /** Projects whose functions are images, built by the `docker` command in a daemon of this test. */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { chmodSync } from 'node:fs'
 import { join } from 'node:path'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from './daemon.ts'
 import { makeImages } from './images.ts'
 import { Registry } from './registry.ts'
-
-let daemon: Daemon
-let fnd: Fnd
-let env: Record<string, string>
+import { sharedDockerNode } from './shared.ts'
 
 setDefaultTimeout(120_000)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, ['busybox', 'fn-static'])
-  env = { DOCKER_HOST: daemon.host }
-  fnd = await Fnd.start(env)
-})
-
-afterAll(async () => {
-  await fnd?.stop()
-  await fnd?.[Symbol.asyncDispose]()
-  await daemon?.stop()
-})
+const { daemon, fnd } = await sharedDockerNode(
+  docker => makeImages(docker, ['busybox', 'fn-static']),
+  {},
+)
+const env = { DOCKER_HOST: daemon.host }
 
 test('Dockerfiles, runtimes and images deploy, roll back and get secrets', async () => {
   using work = new Workspace(fnd, {

@@ -1,13 +1,5 @@
 /** Pulls from a real registry: when, how often, with whose credentials, and what errors say. */
-import {
-  afterAll,
-  beforeAll,
-  beforeEach,
-  describe,
-  expect,
-  setDefaultTimeout,
-  test,
-} from 'bun:test'
+import { beforeEach, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
@@ -15,27 +7,18 @@ import { Readable } from 'node:stream'
 import { pack } from 'tar-stream'
 import type { AppCredential } from '../../../src/exec/docker/images/credentials.ts'
 import { alwaysFreshMs } from '../../../src/exec/docker/images/images.ts'
+import { shared } from '../../shared.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { followProgress } from './images.ts'
 import { newImage, openNode, outcomeOf, specOf } from './images-of-apps.ts'
 import { Registry } from './registry.ts'
-
-let daemon: Daemon
-let registry: Registry
+import { sharedDaemon } from './shared.ts'
 
 // The machine runs many tests at once, each with its own daemons.
 setDefaultTimeout(120_000)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  registry = await Registry.start({ address: daemon.gateway ?? '' })
-})
-
-afterAll(async () => {
-  await registry?.stop()
-  await daemon?.stop()
-})
+const daemon = await sharedDaemon()
+const registry = shared(await Registry.start({ address: daemon.gateway ?? '' }))
 
 beforeEach(() => {
   registry.requests.length = 0

@@ -1,5 +1,5 @@
 /** A container's confinement, as the daemon reports it and as seen from inside. */
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
+import { afterEach, describe, expect, test } from 'bun:test'
 import { readlinkSync } from 'node:fs'
 import type Docker from 'dockerode'
 import { instanceLabel, nodeLabel } from '../../../src/exec/docker/container/container-spec.ts'
@@ -8,22 +8,19 @@ import type { Instance, StartSpec } from '../../../src/exec/driver.ts'
 import { CAP_NET_RAW } from '../../../src/linux/constants.ts'
 import { Collector, call, noSignal, specOf } from '../../contract/driver.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { openDockerDriver } from './docker-driver.ts'
 import { makeImages } from './images.ts'
+import { sharedDaemon } from './shared.ts'
 
-let daemon: Daemon
 const open: DockerRuntime[] = []
 let count = 0
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, ['fn-static', 'fn-contract', 'fn-user'])
-})
+const daemon = await sharedDaemon(docker =>
+  makeImages(docker, ['fn-static', 'fn-contract', 'fn-user']),
+)
 afterEach(async () => {
   for (const parts of open.splice(0)) await parts[Symbol.asyncDispose]()
 })
-afterAll(() => daemon[Symbol.asyncDispose]())
 
 async function driverWith(env: Record<string, string> = {}): Promise<DockerRuntime> {
   const parts = await openDockerDriver({

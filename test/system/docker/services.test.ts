@@ -1,36 +1,22 @@
 /** Ordinary images run as web services. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { readFile } from 'node:fs/promises'
-import { Workspace } from '../../deploy/workspace.ts'
+import { sharedWorkspace, Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { makeImage } from './images.ts'
 import { makeServiceImage, makeServiceImages } from './service-images.ts'
-
-let daemon: Daemon
-let fnd: Fnd
-let work: Workspace
+import { sharedDockerNode, withoutNetworkPool } from './shared.ts'
 
 setDefaultTimeout(180_000)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeServiceImages(daemon.docker, ['httpd', 'nginx', 'node'])
-  fnd = await Fnd.start({
-    DOCKER_HOST: daemon.host,
-    FND_NETWORK_POOL_SIZE: '0',
-    // A function that starts slowly on a loaded machine must not be taken for a service.
-    FND_HOT_START_TIMEOUT_MSECS: '60000',
-  })
-  work = new Workspace(fnd)
-})
-afterAll(async () => {
-  work?.[Symbol.dispose]()
-  await fnd?.stop()
-  await fnd?.[Symbol.asyncDispose]()
-  await daemon?.stop()
-})
+// A function that starts slowly on a loaded machine must not be taken for a service.
+const env = { ...withoutNetworkPool, FND_HOT_START_TIMEOUT_MSECS: '60000' }
+const { daemon, fnd } = await sharedDockerNode(
+  docker => makeServiceImages(docker, ['httpd', 'nginx', 'node']),
+  env,
+)
+const work = sharedWorkspace(fnd)
 
 const deployLine = (app: string, image: string, flags = '') =>
   `deploy --image ${image} --pull never --app ${app} --name web ${flags}`.trim()

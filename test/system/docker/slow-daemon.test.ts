@@ -1,27 +1,22 @@
 /** A daemon that stalls or dies never costs a service with state its stop signal. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { notingServer } from './noting-server.ts'
 import { makeServiceImage } from './service-images.ts'
+import { sharedDaemon } from './shared.ts'
 
 setDefaultTimeout(300_000)
 
 const longMs = 90_000
-let daemon: Daemon
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  const files = { '/server': notingServer }
-  await makeServiceImage(daemon.docker, 'httpd', 'server:1', ['CMD ["/server"]'], files)
-})
-
-afterAll(() => daemon[Symbol.asyncDispose]())
+const daemon = await sharedDaemon(docker =>
+  makeServiceImage(docker, 'httpd', 'server:1', ['CMD ["/server"]'], { '/server': notingServer }),
+)
 
 /** Passes requests on to the daemon, and freezes that just before it gets a certain one. */
 function openTap(path: string) {

@@ -1,35 +1,18 @@
 /** Images start and stop as they do under `docker run`. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { text } from 'node:stream/consumers'
-import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { sharedWorkspace } from '../../deploy/workspace.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { makeImage as makeFnImage } from './images.ts'
 import { openNode, specOf } from './images-of-apps.ts'
 import { makeServiceImage } from './service-images.ts'
-
-let daemon: Daemon
-let fnd: Fnd
-let work: Workspace
+import { sharedDockerNode, withoutNetworkPool } from './shared.ts'
 
 setDefaultTimeout(180_000)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  fnd = await Fnd.start({
-    DOCKER_HOST: daemon.host,
-    FND_NETWORK_POOL_SIZE: '0',
-    FND_HOT_START_TIMEOUT_MSECS: '60000',
-  })
-  work = new Workspace(fnd)
-})
-afterAll(async () => {
-  work?.[Symbol.dispose]()
-  await fnd?.stop()
-  await fnd?.[Symbol.asyncDispose]()
-  await daemon?.stop()
-})
+const env = { ...withoutNetworkPool, FND_HOT_START_TIMEOUT_MSECS: '60000' }
+const { daemon, fnd } = await sharedDockerNode(undefined, env)
+const work = sharedWorkspace(fnd)
 
 const script = (...lines: string[]) => `#!/bin/sh\n${lines.join('\n')}\n`
 const serve = 'httpd -f -p $PORT -h /www'

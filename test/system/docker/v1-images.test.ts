@@ -1,27 +1,18 @@
 /** Routes whose images use the legacy formats, on the compiled binary and a real daemon. */
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import type { RouteInput } from '../../../src/model/routing/v1-route.ts'
 import { clientOf, iron, ok } from '../../compat/client.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { makeImages } from './images.ts'
+import { sharedDockerNode } from './shared.ts'
 
-let daemon: Daemon
-let fnd: Fnd
 const request = clientOf(() => fnd)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, ['fn-default', 'fn-http', 'fn-json'])
-  fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_SPARE_WORKERS: '0' })
-})
-afterAll(async () => {
-  await fnd.stop()
-  await fnd[Symbol.asyncDispose]()
-  await daemon[Symbol.asyncDispose]()
-})
+const { daemon, fnd } = await sharedDockerNode(
+  docker => makeImages(docker, ['fn-default', 'fn-http', 'fn-json']),
+  { FND_SPARE_WORKERS: '0' },
+)
 
 async function create(app: 'fn' | 'iron', route: RouteInput): Promise<void> {
   // A missing image would be pulled from a public registry.

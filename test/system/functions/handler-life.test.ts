@@ -1,8 +1,8 @@
 /** A call lasts as long as its handler, in every form and on both runtimes. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
-import { binary, Fnd, programOf } from '../../e2e/fnd.ts'
+import { binary, Fnd, programOf, sharedFnd } from '../../e2e/fnd.ts'
 import { command, deployFiles } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 import { patient } from '../on-node/servers.ts'
@@ -66,14 +66,8 @@ const lateForms = {
 }
 
 const notebook = new Notebook()
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start(patient)
-})
-afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
-  await notebook[Symbol.asyncDispose]()
-})
+const fnd = sharedFnd(patient)
+afterAll(() => notebook[Symbol.asyncDispose]())
 
 async function deployTo(node: Fnd, name: string, code: string, ...flags: string[]) {
   const files = { [`${name}.mjs`]: workSource + code }

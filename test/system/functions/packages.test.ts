@@ -4,7 +4,7 @@ import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { bundledPreload } from '../../../src/runtime/fixes/names.ts'
 import { preloadSource } from '../../../src/runtime/fixes/source.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { sharedFnd } from '../../e2e/fnd.ts'
 import { deployFiles } from '../../e2e/project.ts'
 import { writeFiles } from '../../files.ts'
 import { fixtures, printedBy, type Servers, startServers } from '../../runtime/fixes/servers.ts'
@@ -12,16 +12,12 @@ import { generated } from '../services/generate.ts'
 
 setDefaultTimeout(300_000)
 
-let fnd: Fnd
+const fnd = sharedFnd()
 let servers: Servers
 beforeAll(async () => {
-  fnd = await Fnd.start()
   servers = await startServers()
 })
-afterAll(async () => {
-  servers[Symbol.dispose]()
-  await fnd[Symbol.asyncDispose]()
-})
+afterAll(() => servers[Symbol.dispose]())
 
 const others = [
   ...['ws@8.23.4', 'utf-8-validate@6.2.0', 'stripe@23.4.0', 'form-data@4.0.7'],

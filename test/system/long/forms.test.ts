@@ -1,21 +1,17 @@
 /** Variants of the forms in existing-code.md, through the compiled command line and a node. */
 
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../../e2e/fnd.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
+import { Fnd, sharedFnd } from '../../e2e/fnd.ts'
 import { command, deployFiles, examplesOf, type Files } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 
 setDefaultTimeout(60_000)
 
-let fnd: Fnd
-let count = 0
-beforeAll(async () => {
-  fnd = await Fnd.start({
-    FND_HOT_START_TIMEOUT_MSECS: '60000',
-    FND_PUBLIC_URL: 'https://shop.test',
-  })
+const fnd = sharedFnd({
+  FND_HOT_START_TIMEOUT_MSECS: '60000',
+  FND_PUBLIC_URL: 'https://shop.test',
 })
-afterAll(() => fnd[Symbol.asyncDispose]())
+let count = 0
 
 /** Writes the files to a new directory, and deploys the first of them. */
 function deploy(code: string | Files, ...flags: string[]): Promise<string> {

@@ -1,16 +1,15 @@
 /** Malformed HTTP never causes a 5xx or a crash, and fnd keeps responding. */
 
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { type Deployed, Fnd, openSockets, RawConnection } from '../../e2e/fnd.ts'
+import { beforeAll, expect, test } from 'bun:test'
+import { type Deployed, openSockets, RawConnection, sharedFnd } from '../../e2e/fnd.ts'
 import { randomFrom } from '../../random.ts'
 import { seed } from '../../seed.ts'
 import { until } from '../../until.ts'
 
-let fnd: Fnd
+const fnd = sharedFnd()
 let fn: Deployed
 
 beforeAll(async () => {
-  fnd = await Fnd.start()
   const source = `export default { async fetch(request) {
     const bytes = request.body === null ? 0 : (await request.bytes()).length
     return new Response('got ' + bytes)
@@ -18,8 +17,6 @@ beforeAll(async () => {
   fn = await fnd.deploy('hello', { source }, { settings: { concurrency: 50 }, timeout: 10 })
   await (await fetch(fn.url)).text()
 })
-
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 const random = randomFrom(seed)
 const below = (max: number) => Math.floor(random() * max)

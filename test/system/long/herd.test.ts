@@ -1,17 +1,13 @@
 /** Bursts of calls, and their effect on instances: scaling, retirement and eviction. */
 
-import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
+import { describe, expect, test } from 'bun:test'
 import { availableParallelism } from 'node:os'
 import { mainThread } from '../../../src/exec/process/proc.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../../e2e/fnd.ts'
 import { isAlive } from '../../processes.ts'
 import { until } from '../../until.ts'
 
-let fnd: Fnd
-beforeAll(async () => {
-  fnd = await Fnd.start()
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const hello = (text: string) => ({
   source: `export default { fetch() { return new Response('${text}') } }`,

@@ -1,17 +1,8 @@
-/**
- * Starts a node with a long start timeout, and deploys each project to it as a new app. Shared by
- * platforms.test.ts and python.test.ts.
- */
-import { afterAll, beforeAll } from 'bun:test'
-import { Fnd } from '../../e2e/fnd.ts'
+import { sharedFnd } from '../../e2e/fnd.ts'
 import { deployFiles, type Files } from '../../e2e/project.ts'
 
-export let fnd: Fnd
+export const fnd = sharedFnd({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
 export let count = 0
-beforeAll(async () => {
-  fnd = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '60000' })
-})
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 /** Writes the files to a new directory, and deploys that directory or `file` in it. */
 export function deploy(code: string | Files, file = '', ...flags: string[]): Promise<string> {

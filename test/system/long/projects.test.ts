@@ -1,17 +1,15 @@
 /** Projects (app.yaml and func.yaml): diff, deploy, stages, watch and export. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { spawnCli } from '../../cli/run-cli.ts'
 import { respondsWith, utf16, Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../../e2e/fnd.ts'
 import { examplesOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const root = join(import.meta.dir, '../../..')
 const post = { method: 'POST' }

@@ -1,19 +1,13 @@
 /** Containers reach Redis on their own loopback interface. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from '../docker/daemon.ts'
 import { makeImages } from '../docker/images.ts'
-
-let daemon: Daemon
+import { sharedDaemon } from '../docker/shared.ts'
 
 setDefaultTimeout(120_000)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, ['busybox'])
-})
-afterAll(() => daemon?.stop())
+const daemon = await sharedDaemon(docker => makeImages(docker, ['busybox']))
 
 const func = `name: ada/count\nversion: 0.0.1\nruntime: sh\nrun_image: busybox:1
 entrypoint: /bin/sh func.sh`

@@ -6,7 +6,7 @@ import { once } from 'node:events'
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Fnd } from '../../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../../e2e/fnd.ts'
 import { freePort } from '../../launcher.ts'
 import { cli, curl, deploy, listenersAt } from '../../tls/clients.ts'
 import { until } from '../../until.ts'
@@ -28,15 +28,11 @@ const echo = `export default async r => Response.json([r.url, r.headers.get('x-f
   r.headers.get('x-forwarded-for'), (await r.text()).length])`
 
 const plainPort = await freePort()
-let fnd: Fnd
+const fnd = sharedFnd({ ...files(main, wild), FND_REDIRECT_LISTEN: `127.0.0.1:${plainPort}` })
 beforeAll(async () => {
-  fnd = await Fnd.start({ ...files(main, wild), FND_REDIRECT_LISTEN: `127.0.0.1:${plainPort}` })
   await deploy(fnd, 'echo', echo)
 })
-afterAll(async () => {
-  await fnd[Symbol.asyncDispose]()
-  rmSync(dir, { recursive: true })
-})
+afterAll(() => rmSync(dir, { recursive: true }))
 const urlOf = (node: Fnd, name = 'echo') => `https://fn.test:${node.port}/t/default/${name}`
 
 /** Waits until the new certificate is served, and the listener of the old one is closed. */
