@@ -27,7 +27,7 @@ let nodes: Client[]
 
 beforeAll(async () => {
   // An election would leave the outcome of a request unknown.
-  cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0', FND_ELECTION_TIMEOUT: '1500ms' })
+  cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '1500ms' })
   nodes = cluster.nodes.map(({ url, token }) => clientOf(url, token))
   for (const actor of actors) {
     const { ok } = dice.pick(nodes)

@@ -4,9 +4,9 @@ import { afterAll, beforeAll, describe, expect, test } from 'bun:test'
 import { readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { type Deployed, Fnd } from '../e2e/fnd.ts'
-import { cli, detach, enqueue, Observer, stateOf, waitForResult } from '../e2e/queued.ts'
+import { detach, enqueue, Observer, stateOf, waitForResult } from '../e2e/queued.ts'
 import { until } from '../until.ts'
-import { LocalCluster } from './local-cluster.ts'
+import { cli, LocalCluster } from './local-cluster.ts'
 
 describe('on loopback', () => {
   const observer = new Observer()
@@ -14,7 +14,7 @@ describe('on loopback', () => {
   let fn: Deployed
 
   beforeAll(async () => {
-    cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+    cluster = await LocalCluster.start(3)
     fn = await observer.deploy(cluster.node(0), 'job', { attempts: 1 })
     await cluster.waitUntilConverged()
   })
@@ -27,7 +27,7 @@ describe('on loopback', () => {
   const urlAt = (at: number) => `${cluster.node(at).url}/invoke/${fn.id}`
   const transfer = () =>
     until(
-      async () => (await cli(cluster.node(0), 'nodes', 'transfer')).exitCode === 0,
+      async () => (await cli(cluster.node(0), 'nodes', 'transfer')).code === 0,
       'leadership is transferred',
       30_000,
     )
@@ -75,9 +75,9 @@ describe('on loopback', () => {
     await transfer()
     expect((await send(1)).status).toBe(429)
     expect((await send(2, { 'fnd-invoke-key': cluster.node(0).token })).status).toBe(202)
-    expect((await cli(cluster.node(0), 'status')).out).toContain('refused calls of e2e/small')
+    expect((await cli(cluster.node(0), 'status')).stdout).toContain('refused calls of e2e/small')
     expect(
-      (await cli(cluster.node(0), 'calls', 'cancel', 'e2e/small', '--state', 'delayed')).exitCode,
+      (await cli(cluster.node(0), 'calls', 'cancel', 'e2e/small', '--state', 'delayed')).code,
     ).toBe(0)
   })
 
@@ -162,13 +162,13 @@ describe('on loopback', () => {
     for (const path of filesAt(2)) rmSync(path)
     await using restored = new Fnd()
     const file = join(restored.dir, 'backup')
-    expect(await cli(cluster.node(2), 'backup', file)).toMatchObject({ exitCode: 0 })
+    expect(await cli(cluster.node(2), 'backup', file)).toMatchObject({ code: 0 })
     expect(await cli(cluster.node(2), 'restore', file, '--data', restored.dataDir)).toMatchObject({
-      exitCode: 0,
+      code: 0,
     })
     await restored.start()
     for (const verb of ['cancel', 'redrive']) await cli(restored, 'calls', verb, call.id)
-    expect((await cli(restored, 'calls', 'result', call.id)).out === text).toBe(true)
+    expect((await cli(restored, 'calls', 'result', call.id)).stdout === text).toBe(true)
   })
 
   test('no call is accepted without a majority', async () => {

@@ -4,10 +4,7 @@ import { until } from '../until.ts'
 import { LocalCluster } from './local-cluster.ts'
 
 test('a change waits for the home of its volume, and is then tried there', async () => {
-  await using cluster = await LocalCluster.start(3, {
-    FND_SPARE_WORKERS: '0',
-    FND_ELECTION_TIMEOUT: '5s',
-  })
+  await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' })
   const [first, home] = [cluster.node(0), cluster.node(1)]
   using user = new Workspace(first, {
     Procfile: 'worker: echo "mode is $MODE"; test "$MODE" = good && exec sleep 600',

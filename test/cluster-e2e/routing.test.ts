@@ -121,8 +121,7 @@ test('a call running on a node that freezes gets 502, and the next call succeeds
 })
 
 test('a single node reports its own free memory', async () => {
-  await using node = new Fnd()
-  await node.start()
+  await using node = await Fnd.start()
   const { items } = await routeOf(node, await node.deploy('pay', { source }))
   expect(items).toMatchObject([{ has_memory: true }])
 })

@@ -4,10 +4,7 @@ import { expect, test } from 'bun:test'
 import { LocalCluster } from './local-cluster.ts'
 
 test('changes through every node succeed while leadership moves', async () => {
-  await using cluster = await LocalCluster.start(3, {
-    FND_SPARE_WORKERS: '0',
-    FND_ELECTION_TIMEOUT: '2s',
-  })
+  await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '2s' })
   let isDone = false
   const writers = cluster.nodes.map(async (node, at) => {
     const statuses: number[] = []

@@ -10,10 +10,7 @@ import { cli, LocalCluster } from './local-cluster.ts'
 
 test('a SQLite app keeps its writes through deploys, moves, a lost node and a backup', async () => {
   // A busy machine must not cause an election in the middle of a command.
-  await using cluster = await LocalCluster.start(3, {
-    FND_SPARE_WORKERS: '0',
-    FND_ELECTION_TIMEOUT: '5s',
-  })
+  await using cluster = await LocalCluster.start(3, { FND_ELECTION_TIMEOUT: '5s' })
   const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
   using user = new Workspace(first, { ...ledgerFiles, 'data/keep': '' })
   const ledger = new Ledger()
@@ -92,7 +89,7 @@ test('a SQLite app keeps its writes through deploys, moves, a lost node and a ba
 }, 300_000)
 
 test('the warning about a leftover volume on a lost node says how to delete it', async () => {
-  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+  await using cluster = await LocalCluster.start(3)
   using user = new Workspace(cluster.node(0), { ...ledgerFiles, 'data/keep': '' })
   await user.ok('deploy . --app shop --name web --volume data')
   const [{ node }] = (await cluster.node(0).api('GET', '/fnd/v1/volumes')).items

@@ -9,10 +9,9 @@ import { marks } from '../../src/cli/apps/redis-copy/export-file.ts'
 import { encodeCommand, textOf } from '../../src/cli/apps/redis-copy/resp.ts'
 import { LocalSource } from '../../src/cli/apps/volumes/local-source.ts'
 import { encodePayload } from '../../src/redis/dump/payload.ts'
-import { bareEnv } from '../cli/run-cli.ts'
-import { binary, Fnd, sharedFnd } from '../e2e/fnd.ts'
-import { until } from '../until.ts'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { Ledger, ledgerFiles } from '../volumes/ledger.ts'
+import { runOnTerminal } from './terminal.ts'
 import { Workspace } from './workspace.ts'
 
 const fnd = sharedFnd()
@@ -24,17 +23,6 @@ async function createRedis(user: Workspace, app: string): Promise<RedisConnectio
   const connection = new RedisConnection(url, { ca: [], rejectUnauthorized: true })
   await connection.logIn()
   return connection
-}
-
-async function runOnTerminal(line: string, answer?: string): Promise<number> {
-  let screen = ''
-  await using terminal = new Bun.Terminal({ data: (_, bytes) => (screen += Buffer.from(bytes)) })
-  const child = Bun.spawn([binary, ...line.split(' ')], { env: bareEnv({ server: fnd }), terminal })
-  if (answer !== undefined) {
-    await until(() => /1 Redis key.*to continue/s.test(screen), 'the question')
-    terminal.write(`${answer}\n`)
-  }
-  return await child.exited
 }
 
 test('a SQLite file is copied with its log, and an export names its volume', async () => {
@@ -92,13 +80,17 @@ test('deleting Redis keys asks on a terminal, and only there', async () => {
   using user = new Workspace(fnd)
   using redis = await createRedis(user, 'asked')
   const addKey = () => redis.send([['SETNX', 'order', '1']])
+  const flush = (flags: string, answer: string) =>
+    runOnTerminal(fnd, user, `redis flush asked${flags}`, answer)
   await addKey()
-  for (const line of ['redis flush asked', 'redis disable asked', 'apps rm asked'])
-    expect(await runOnTerminal(line, 'no')).toBe(2)
+  for (const line of ['redis flush asked', 'redis disable asked', 'apps rm asked']) {
+    const { code, screen } = await runOnTerminal(fnd, user, line, 'no')
+    expect([code, screen], line).toEqual([2, expect.stringMatching(/1 Redis key.*to continue/s)])
+  }
   expect(await addKey()).toEqual(['0'])
-  expect(await runOnTerminal('redis flush asked', 'asked')).toBe(0)
+  expect(await flush('', 'asked')).toMatchObject({ code: 0, questions: 1 })
   expect(await addKey()).toEqual(['1'])
-  expect(await runOnTerminal('redis flush asked --yes')).toBe(0)
+  expect(await flush(' --yes', 'no')).toMatchObject({ code: 0, questions: 0 })
   expect(await addKey()).toEqual(['1'])
   expect(await user.run('apps rm asked')).toEqual({
     code: 0,

@@ -1,24 +1,21 @@
 /** A service that holds state has no trial start: its deploy checks the real one. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { afterAll, expect, test } from 'bun:test'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { Workspace } from './workspace.ts'
 
 const fnd = sharedFnd()
-/** Stands for a database. It records what each start of an app has found in its volume. */
-let database: Bun.Server<undefined>
 const rows: string[] = []
 let isDatabaseReady = true
-beforeAll(async () => {
-  database = Bun.serve({
-    port: 0,
-    hostname: '127.0.0.1',
-    async fetch(request) {
-      rows.push(await request.text())
-      return new Response(null, { status: isDatabaseReady ? 200 : 503 })
-    },
-  })
+/** Stands for a database. It records what each start of an app has found in its volume. */
+const database = Bun.serve({
+  port: 0,
+  hostname: '127.0.0.1',
+  async fetch(request) {
+    rows.push(await request.text())
+    return new Response(null, { status: isDatabaseReady ? 200 : 503 })
+  },
 })
 afterAll(() => database.stop())
 
@@ -101,10 +98,10 @@ test('a client that asks for a trial start gets its failure from the deploy', as
     is_postponed: true,
   })
   expect(startsOf('client')).toEqual([])
-  const response = await fetch(`${fnd.url}/fnd/v1/deploys`, {
-    method: 'POST',
-    headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/json' },
-    body: JSON.stringify({ ...body, app: 'client', check: true }),
+  const response = await fnd.request('POST', '/fnd/v1/deploys', {
+    ...body,
+    app: 'client',
+    check: true,
   })
   expect(response.status).toBe(502)
   expect(await response.json()).toMatchObject({ failure: { cause: 'exit', exit_code: 3 } })
@@ -116,14 +113,10 @@ test('the failures of a project have fields, so that no client needs their wordi
   const { fn_id } = await user.json(`deploy . --app fields-source --name db ${flags}`)
   const { image } = await fnd.api('GET', `/v2/fns/${fn_id}`)
   const post = (path: string, fields: object) =>
-    fetch(`${fnd.url}/fnd/v1/${path}`, {
-      method: 'POST',
-      headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/json' },
-      body: JSON.stringify({
-        name: 'fields',
-        check: true,
-        functions: [{ name: 'db', image, ...fields }],
-      }),
+    fnd.request('POST', `/fnd/v1/${path}`, {
+      name: 'fields',
+      check: true,
+      functions: [{ name: 'db', image, ...fields }],
     })
   const events = (await post('projects/release', { config: { PAUSE: '60' } })).text()
   await until(async () => (await fnd.api('DELETE', '/fnd/v1/releases/fields')).items.length > 0)

@@ -1,7 +1,9 @@
 /** Schedules that run a command, and the requests of those that do not. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { sharedFnd } from '../e2e/fnd.ts'
+import { Gates } from '../e2e/gates.ts'
+import { shared } from '../shared.ts'
 import { until } from '../until.ts'
 import type { Files } from './base-workspace.ts'
 import { Workspace } from './workspace.ts'
@@ -12,23 +14,7 @@ const waitMs = 60_000
 const never = '0 0 1 1 *'
 const fnd = sharedFnd()
 /** A job runs for as long as the test holds its request here. */
-const held = new Map<string, PromiseWithResolvers<Response>[]>()
-let gate: Bun.Server<undefined>
-
-beforeAll(async () => {
-  gate = Bun.serve({
-    port: 0,
-    idleTimeout: 0,
-    fetch({ url }) {
-      const callId = new URL(url).pathname.slice(1)
-      const response = Promise.withResolvers<Response>()
-      held.set(callId, [...(held.get(callId) ?? []), response])
-      return response.promise
-    },
-  })
-})
-
-afterAll(() => gate.stop(true))
+const gates = shared(new Gates())
 
 const server = (handler: string) =>
   `require('http').createServer((req, res) => { ${handler} }).listen(process.env.PORT)`
@@ -39,7 +25,7 @@ function shop(app: string, fields = '', more: Files = {}, node = fnd) {
     'job.js': `const { FN_CALL_ID, FND_SCHEDULE, WORD } = process.env
       process.on('SIGTERM', () => process.exit(0))
       console.log('job', FND_SCHEDULE, WORD)
-      fetch('${gate.url}' + FN_CALL_ID).then(one => one.text()).then(code => process.exit(+code))`,
+      fetch('${gates.url}' + FN_CALL_ID).then(one => one.text()).then(code => process.exit(+code))`,
     'app.yaml': `name: ${app}
 config: { WORD: tea }
 services:
@@ -53,17 +39,14 @@ services:
   })
   const path = `${app}/web`
   const stateOf = (id: string) => node.api('GET', `/fnd/v1/calls/${id}`)
-  const began = (id: string, count = 1) =>
-    until(() => held.get(id)?.[count - 1], `run ${count} has begun`, waitMs)
   const enqueue = async (): Promise<string> => (await work.json(`schedules run ${path}`)).call_id
   return Object.assign(work, {
     path,
-    began,
     enqueue,
     async begin() {
       const id = await enqueue()
-      const run = await began(id)
-      return { id, exit: (code: number) => run.resolve(new Response(String(code))) }
+      const open = await gates.reached(id)
+      return { id, exit: (code: number) => open(String(code)) }
     },
     ended: (id: string) =>
       until(
@@ -131,7 +114,7 @@ test('a stopped command that exits with 0 is not done, and runs again', async ()
   const snapshot = await work.json(`volumes snapshot ${work.path}`)
   const { id } = await work.begin()
   await work.ok(`volumes restore ${work.path} ${snapshot.number} --yes`)
-  ;(await work.began(id, 2)).resolve(new Response('0'))
+  ;(await gates.reached(id, 2))('0')
   expect((await work.ended(id)).attempts).toMatchObject([
     { error: expect.stringContaining('its volume is being restored') },
     { status: 200 },
@@ -180,7 +163,7 @@ test.each([
 })
 
 test('a move waits for a run, which begins again after a forced move or a lost node', async () => {
-  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+  await using cluster = await LocalCluster.start(3)
   using moved = shop('moved', 'volumes: [data]', {}, cluster.node(0))
   await moved.ok('deploy')
   const awaited = await moved.begin()
@@ -203,7 +186,7 @@ test('a move waits for a run, which begins again after a forced move or a lost n
   expect([late.status, await late.text()]).toEqual([409, expect.stringContaining('pass --force')])
   expect((await moved.run(`nodes drain ${other.id} --force`)).stderr).toContain('may have cut off')
   await moved.ok(`nodes undrain ${other.id}`)
-  ;(await moved.began(first.id, 2)).resolve(new Response('0'))
+  ;(await gates.reached(first.id, 2))('0')
   expect(await moved.ended(first.id)).toMatchObject({
     state: 'done',
     attempts: [{ error: expect.stringContaining('its volume is moving') }, { status: 200 }],
@@ -218,7 +201,7 @@ test('a move waits for a run, which begins again after a forced move or a lost n
   for (const id of drained) await lost.ok(`nodes undrain ${id}`)
   await cluster.waitUntilConverged()
   await cluster.node(2).stop('SIGKILL')
-  ;(await lost.began(id, 2)).resolve(new Response('0'))
+  ;(await gates.reached(id, 2))('0')
   expect((await lost.ended(id)).state).toBe('done')
 })
 

@@ -1,26 +1,17 @@
 /** What happens to running work when its node gets SIGTERM. */
-import { afterAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { Fnd } from '../e2e/fnd.ts'
-import { until } from '../until.ts'
+import { Gates } from '../e2e/gates.ts'
+import { shared } from '../shared.ts'
 import { Workspace } from './workspace.ts'
 
 /** Longer than a test may take, so that waiting for the timeout fails it. */
 const patient = { FND_DRAIN_TIMEOUT: '1h' }
-const waiting = new Map<string, () => void>()
-const gate = Bun.serve({
-  hostname: '127.0.0.1',
-  port: 0,
-  idleTimeout: 0,
-  fetch: ({ url }) =>
-    new Promise(resolve => waiting.set(new URL(url).pathname, () => resolve(new Response()))),
-})
-afterAll(() => gate.stop(true))
-
-const reached = (path: string) => until(() => waiting.get(path), `an app requests ${path}`)
+const gates = shared(new Gates())
 
 const program = `
-const pass = path => fetch('${gate.url}' + path)
+const pass = path => fetch('${gates.url}' + path)
 async function work(name) {
   await pass(name)
   const url = process.env.FND_URL + '/t/shop/web/'
@@ -59,7 +50,7 @@ test('work finishes and reaches FND_URL, while event streams end at once', async
   await work.get('/t/shop/plain/')
   await work.ok('deploy site --app shop --name site')
   const deploy = work.run('deploy db --app shop --name db --memory 128')
-  await Promise.all([reached('/idle'), reached('/release')])
+  await Promise.all([gates.reached('idle'), gates.reached('release')])
   const events = await fetch(`${fnd.url}/t/shop/web/events`)
   const answer = await fetch(`${fnd.url}/t/shop/web/events`, { method: 'POST' })
   const download = await fetch(`${fnd.url}/t/shop/site/film.mp4`)
@@ -74,7 +65,7 @@ test('work finishes and reaches FND_URL, while event streams end at once', async
   expect(await work.get('/t/shop/plain/')).toBe('sibling')
   expect(await work.fails('deploy db --app late --memory 128')).toContain('its node is stopping')
   for (const name of ['call', 'release', 'worker']) {
-    for (const path of [`/${name}`, `/${name}/sibling`]) (await reached(path))()
+    for (const path of [name, `${name}/sibling`]) (await gates.reached(path))()
     if (name === 'release') expect(await deploy).toMatchObject({ code: 0 })
   }
   expect(await answer.text()).toBe('first last')
@@ -111,9 +102,9 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 if (existsSync('data/used')) {
   process.on('SIGTERM', () => {
-    setTimeout(() => fetch('${gate.url}stopped').then(() => process.exit()), 1000)
+    setTimeout(() => fetch('${gates.url}stopped').then(() => process.exit()), 1000)
   })
-  await fetch('${gate.url}recovering')
+  await fetch('${gates.url}recovering')
 }
 createServer(({ url }, response) => {
   if (url === '/use') writeFileSync('data/used', '')
@@ -128,9 +119,9 @@ test('a database that is still starting gets its stop timeout', async () => {
   await work.get('/t/shop/db/use')
   await fnd.stop()
   await fnd.start()
-  await reached('/recovering')
+  await gates.reached('recovering')
   const stopped = fnd.stop()
-  const release = await reached('/stopped')
+  const release = await gates.reached('stopped')
   release()
   expect(await stopped).toBe(0)
 }, 180_000)

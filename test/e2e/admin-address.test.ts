@@ -1,5 +1,5 @@
 /** The addresses of the admin API and the console, and signing a browser in. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { chmodSync, existsSync, readFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
@@ -7,13 +7,11 @@ import { text } from 'node:stream/consumers'
 import { readConfig } from '../../src/config/config.ts'
 import { Workspace } from '../deploy/workspace.ts'
 import { until } from '../until.ts'
-import { binary, Fnd } from './fnd.ts'
+import { binary, Fnd, sharedFnd } from './fnd.ts'
 import { enqueue } from './queued.ts'
 
-const shared = new Fnd()
-const apart = new Fnd({ FND_ADMIN_LISTEN: '127.0.0.1:0' })
-beforeAll(() => Promise.all([shared.start(), apart.start()]))
-afterAll(() => Promise.all([shared, apart].map(fnd => fnd[Symbol.asyncDispose]())))
+const shared = sharedFnd()
+const apart = sharedFnd({ FND_ADMIN_LISTEN: '127.0.0.1:0' })
 
 const browser = { accept: 'text/html,application/xhtml+xml,*/*;q=0.8' }
 const page = `export default { fetch: () => new Response('<p>', { headers: {

@@ -152,8 +152,8 @@ export class Fnd extends Launcher implements AsyncDisposable {
   }
 
   /** Uploads a bundle and returns its image name. */
-  async upload(code: Code): Promise<string> {
-    await using packed = await packBundle(content(code))
+  async upload(code: Code | FunctionContent): Promise<string> {
+    await using packed = await packBundle('manifest' in code ? code : content(code))
     const response = await fetch(`${this.url}/fnd/v1/bundles/${packed.id}`, {
       method: 'PUT',
       headers: { authorization: `Bearer ${this.token}`, 'content-type': 'application/x-tar' },

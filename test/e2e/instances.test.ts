@@ -1,27 +1,17 @@
 /** How instances stop, what leaves them running, and what they are given at their start. */
-import { afterAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { isAlive } from '../processes.ts'
+import { shared } from '../shared.ts'
 import { until } from '../until.ts'
 import { type Deployed, Fnd, RawConnection, sharedFnd } from './fnd.ts'
+import { Gates } from './gates.ts'
 
 setDefaultTimeout(120_000)
 
-/** Functions request `/<name>` here, and get their response when the test opens that gate. */
-const gates = new Map<string, () => void>()
-const gateServer = Bun.serve({
-  hostname: '127.0.0.1',
-  port: 0,
-  idleTimeout: 0,
-  fetch: ({ url }) =>
-    new Promise(respond =>
-      gates.set(new URL(url).pathname.slice(1), () => respond(new Response())),
-    ),
-})
-const gate = (name: string) => `fetch('${gateServer.url}${name}')`
-const reached = (name: string) => until(() => gates.has(name), `a function waits at ${name}`)
+const gates = shared(new Gates())
+const gate = (name: string) => `fetch('${gates.url}${name}')`
 
 const fnd = sharedFnd()
-afterAll(() => gateServer.stop(true))
 
 const get = async (url: string) => (await fetch(url)).text()
 const change = (fn: Deployed, fields: object, node = fnd) =>
@@ -55,12 +45,12 @@ describe('waitUntil work', () => {
     const fn = await fnd.deploy(name, withWork(name))
     await get(fn.url)
     const pid = await pidOf(fn)
-    await reached(name)
+    const open = await gates.reached(name)
     await stop(fn)
     const isDropped = async () => (await fnd.describe(fn.id)).idle === successors
     await until(isDropped, 'the pool drops the instance')
     await Bun.sleep(700)
-    gates.get(name)?.()
+    open()
     await logged(fn, 'work done')
     await exited(pid)
   })
@@ -90,10 +80,10 @@ describe('after SIGTERM', () => {
     await get(fn.url)
     const pid = await pidOf(fn)
     await replace(fn)
-    await reached('flush')
+    const open = await gates.reached('flush')
     expect(await get((await fnd.deploy('other', withHandler('() => {}'))).url)).toBe('hello')
     await Bun.sleep(700)
-    gates.get('flush')?.()
+    open()
     await logged(fn, 'flushed')
     await exited(pid)
   })
@@ -114,8 +104,8 @@ describe('after SIGTERM', () => {
     const fn = await fnd.deploy('blocked', { source }, { settings: { 'stop-timeout': 600 } })
     await get(fn.url)
     const pid = await pidOf(fn)
-    await reached('block')
-    gates.get('block')?.()
+    const open = await gates.reached('block')
+    open()
     await logged(fn, 'blocking')
     await replace(fn)
     await exited(pid)

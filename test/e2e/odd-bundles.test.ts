@@ -1,6 +1,5 @@
 /** A bundle with which no process can start fails its own calls, and nothing else. */
 import { expect, test } from 'bun:test'
-import { packBundle } from '../../src/bundler/pack.ts'
 import { content, Fnd } from './fnd.ts'
 
 const source = "export default () => 'hi'"
@@ -9,14 +8,8 @@ test('a NUL in a variable of a warm function is named, also after a restart', as
   await using fnd = await Fnd.start()
   const plain = content({ source })
   const env = { NODE_PATH: 'lib\0' }
-  await using packed = await packBundle({ ...plain, manifest: { ...plain.manifest, env } })
-  const upload = await fetch(`${fnd.url}/fnd/v1/bundles/${packed.id}`, {
-    method: 'PUT',
-    headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/x-tar' },
-    body: Buffer.concat(await Array.fromAsync(packed.chunks())),
-  })
-  expect(upload.ok).toBe(true)
-  await fnd.create('odd', `bundle:${packed.id}`, { settings: { 'min-instances': 1 } })
+  const image = await fnd.upload({ ...plain, manifest: { ...plain.manifest, env } })
+  await fnd.create('odd', image, { settings: { 'min-instances': 1 } })
   await fnd.deploy('plain', { source })
   for (let start = 1; start <= 2; start++) {
     const refused = await fetch(`${fnd.url}/t/e2e/odd`, {

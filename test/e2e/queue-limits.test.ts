@@ -3,9 +3,10 @@
 import { expect, test } from 'bun:test'
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { cli } from '../cluster-e2e/local-cluster.ts'
 import { until } from '../until.ts'
 import { Fnd } from './fnd.ts'
-import { cli, detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
+import { detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
 
 const later = { 'fnd-delay': '1h' }
 const hello = { source: 'export default () => "hi"' }
@@ -81,9 +82,9 @@ test('visitors who fill their share keep out no route or token, and status warns
   expect([batch.status, await post(), await post({ authorization, ...later })]).toEqual([
     202, 202, 202,
   ])
-  expect((await cli(fnd, 'call', '--async', 'e2e/f')).exitCode).toBe(0)
-  const { out } = await cli(fnd, 'status')
-  expect(out).toContain('the queue has refused calls of e2e/f')
+  expect((await cli(fnd, 'call', '--async', 'e2e/f')).code).toBe(0)
+  const { stdout } = await cli(fnd, 'status')
+  expect(stdout).toContain('the queue has refused calls of e2e/f')
 })
 
 test('a static site queues nothing', async () => {
@@ -91,11 +92,11 @@ test('a static site queues nothing', async () => {
   const site = join(fnd.dataDir, 'site-source')
   mkdirSync(site)
   writeFileSync(join(site, 'index.html'), 'hello')
-  expect((await cli(fnd, 'deploy', site, '--app', 'blog', '--name', 'site')).exitCode).toBe(0)
+  expect((await cli(fnd, 'deploy', site, '--app', 'blog', '--name', 'site')).code).toBe(0)
   const refused = await detach(`${fnd.url}/t/blog/site/`)
   expect([refused.status, await refused.text()]).toEqual([
     400,
     expect.stringContaining('static site'),
   ])
-  expect((await cli(fnd, 'calls')).out).toContain('no queued calls')
+  expect((await cli(fnd, 'calls')).stdout).toContain('no queued calls')
 })

@@ -1,10 +1,11 @@
 /** The durable queue of one node, as callers and owners use it. */
 
 import { beforeAll, describe, expect, test } from 'bun:test'
+import { cli } from '../cluster-e2e/local-cluster.ts'
 import { shared } from '../shared.ts'
 import { until } from '../until.ts'
 import { type Deployed, Fnd, sharedFnd } from './fnd.ts'
-import { cli, detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
+import { detach, enqueue, Observer, stateOf, waitForResult } from './queued.ts'
 
 const observer = shared(new Observer())
 const later = { 'fnd-delay': '1h' }
@@ -420,19 +421,19 @@ describe('the result of a call', () => {
 describe('the command line', () => {
   const out = async (...args: string[]) => {
     const result = await cli(fnd, ...args)
-    expect(result).toMatchObject({ exitCode: 0 })
-    return result.out.trim()
+    expect(result).toMatchObject({ code: 0 })
+    return result.stdout.trim()
   }
 
   test('inspects and manages failed calls', async () => {
     const mail = await observer.deploy(fnd, 'mail')
     await out('fns', 'update', 'e2e/mail', '--attempts', '1', '--keep-failed', '2d')
-    expect((await cli(fnd, 'fns', 'update', 'e2e/mail', '--async-timeout', '7h')).err).toContain(
+    expect((await cli(fnd, 'fns', 'update', 'e2e/mail', '--async-timeout', '7h')).stderr).toContain(
       '"6h"',
     )
     const input = '{"statuses":[500]}'
     const id = await out('call', '--async', 'e2e/mail', '-d', input)
-    expect((await cli(fnd, 'calls', 'result', id)).exitCode).toBe(1)
+    expect((await cli(fnd, 'calls', 'result', id)).code).toBe(1)
     expect(await out('calls', '--failed')).toMatch(new RegExp(`${id} +e2e/mail +failed .* 1 .*500`))
     expect(await out('calls', 'show', id)).toContain(input)
     expect(await out('calls', id)).toContain(input)
@@ -456,8 +457,8 @@ describe('the command line', () => {
       /NEXT\ne2e\/job +1 +0 7 \* \* 1-5 +Europe\/Berlin .* 07:00:00$/,
     )
     expect(await out('calls', 'result', await out('schedules', 'run', 'e2e/job'))).toBe('[7]')
-    expect((await cli(fnd, ...add, '61 * * * *')).err).toContain('invalid cron')
-    expect((await cli(fnd, ...add, '@daily', '--zone', 'Berlin')).err).toContain('unknown zone')
+    expect((await cli(fnd, ...add, '61 * * * *')).stderr).toContain('invalid cron')
+    expect((await cli(fnd, ...add, '@daily', '--zone', 'Berlin')).stderr).toContain('unknown zone')
     await out(...add, '* * * * * *', '--name', 'often')
     await observer.waitForEvents(2, 'often', 'fnd-schedule')
     await out('schedules', 'rm', 'e2e/job', 'often')

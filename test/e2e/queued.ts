@@ -5,7 +5,7 @@
 import { expect } from 'bun:test'
 import type { WireCall } from '../../src/wire/calls.ts'
 import { until } from '../until.ts'
-import { binary, type Deployed, type Fnd, type FnFields } from './fnd.ts'
+import type { Deployed, Fnd, FnFields } from './fnd.ts'
 
 const source = `export default {
   async fetch(request, _env, ctx) {
@@ -118,12 +118,3 @@ export function stateOf(fnd: Fnd, { id }: { id: string }, waitS = 0): Promise<Wi
 }
 
 export const waitForResult = (fnd: Fnd, call: { id: string }) => stateOf(fnd, call, 40)
-
-export async function cli(fnd: Fnd, ...args: string[]) {
-  const env = { FND_URL: fnd.url, FND_TOKEN: fnd.token }
-  const { exitCode, stdout, stderr } = await Bun.$`${binary} ${args} < /dev/null`
-    .env(env)
-    .quiet()
-    .nothrow()
-  return { exitCode, out: stdout.toString(), err: stderr.toString() }
-}

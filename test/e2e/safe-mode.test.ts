@@ -1,8 +1,9 @@
 /** A node that keeps crashing comes up far enough for the operator to remove the cause. */
 import { expect, test } from 'bun:test'
+import { cli } from '../cluster-e2e/local-cluster.ts'
 import { until } from '../until.ts'
 import { Fnd } from './fnd.ts'
-import { cli, enqueue, waitForResult } from './queued.ts'
+import { enqueue, waitForResult } from './queued.ts'
 
 const source = "export default () => 'hi'"
 const env = { FND_SPARE_WORKERS: '0', FND_SAFE_MODE: '' }
@@ -25,10 +26,10 @@ test('after five crashes a node runs nothing of its apps, and takes changes', as
   expect((await fetch(`${fnd.url}/readyz`)).status).toBe(503)
   const queued = await enqueue(`${fnd.url}/t/e2e/other`)
   const status = await cli(fnd, 'status')
-  expect(status.exitCode).toBe(6)
+  expect(status.code).toBe(6)
   expect(JSON.stringify(status)).toContain('crashed 5 times in a row')
   expect(JSON.stringify(status)).not.toContain('cannot start')
-  expect((await cli(fnd, 'fns', 'rm', 'e2e/cause')).exitCode).toBe(0)
+  expect((await cli(fnd, 'fns', 'rm', 'e2e/cause')).code).toBe(0)
   expect(await fnd.currentMetric('fnd_pool_instances')).toBe(0)
 
   expect(await fnd.stop()).toBe(0)

@@ -3,11 +3,12 @@ import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { WireCall } from '../../src/wire/calls.ts'
+import { cli } from '../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../deploy/workspace.ts'
 import { shared } from '../shared.ts'
 import { until } from '../until.ts'
 import { type Deployed, sharedFnd } from './fnd.ts'
-import { cli, enqueue, Observer, waitForResult } from './queued.ts'
+import { enqueue, Observer, waitForResult } from './queued.ts'
 
 const observer = shared(new Observer())
 const fnd = sharedFnd()
@@ -20,9 +21,9 @@ const show = `async request => Response.json({
 })`
 
 async function schedules(...args: string[]): Promise<string> {
-  const { exitCode, out, err } = await cli(fnd, 'schedules', ...args)
-  expect(exitCode, err).toBe(0)
-  return out
+  const { code, stdout, stderr } = await cli(fnd, 'schedules', ...args)
+  expect(code, stderr).toBe(0)
+  return stdout
 }
 
 function store({ id }: Deployed, name: string, value: object | null) {

@@ -6,8 +6,7 @@ import { until } from '../until.ts'
 import { descendants, Fnd } from './fnd.ts'
 
 test('writes shorten the time slice temporarily, and only for the server', async () => {
-  await using fnd = new Fnd()
-  await fnd.start()
+  await using fnd = await Fnd.start()
   const shortNs = 100_000
   await until(() => sliceOf(fnd.pid) > shortNs, 'the time slice is the default')
   const seen: number[] = []

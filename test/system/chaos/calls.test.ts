@@ -39,7 +39,7 @@ test('a rolling restart fails no call, and none waits for a cold start', async (
 }, 300_000)
 
 test('300 MB pass through two nodes and a function, and no node grows by 30 MB', async () => {
-  await using cluster = await LocalCluster.start(3, { FND_SPARE_WORKERS: '0' })
+  await using cluster = await LocalCluster.start(3)
   const bytes = 300 * 2 ** 20
   const { growth, instances, ...result } = await sendThroughCluster(cluster, bytes)
   console.log(`growth in MB: ${growth.map(most => Math.round(most / 2 ** 20))}`)

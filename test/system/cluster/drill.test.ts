@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
 import { cli, clusterTimeoutMs, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, type Deployed, Fnd } from '../../e2e/fnd.ts'
+import { detach } from '../../e2e/queued.ts'
 import { until } from '../../until.ts'
 
 setDefaultTimeout(180_000)
@@ -26,13 +27,7 @@ const original = new Fnd()
 const backup = join(original.dir, 'fnd.backup')
 let job: Deployed
 
-function enqueue(node: Fnd, body: string) {
-  return fetch(`${node.url}/invoke/${job.id}`, {
-    method: 'POST',
-    body,
-    headers: { 'fn-invoke-type': 'detached' },
-  })
-}
+const enqueue = (node: Fnd, body: string) => detach(`${node.url}/invoke/${job.id}`, body)
 
 async function restore(node: Fnd, file: string, ...flags: string[]): Promise<string> {
   return Bun.$`${binary} restore ${file} --data ${node.dataDir} ${flags}`.text()

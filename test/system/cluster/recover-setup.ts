@@ -25,13 +25,8 @@ export function spawnFnd(node: Fnd, args: readonly string[]) {
 }
 
 export async function fnd(node: Fnd, ...args: string[]): Promise<CommandResult> {
-  const child = spawnFnd(node, args)
-  const [code, out, stderr] = await Promise.all([
-    child.exited,
-    new Response(child.stdout).text(),
-    new Response(child.stderr).text(),
-  ])
-  return { code, text: out + stderr }
+  const { code, stdout, stderr } = await node.runBeside([binary, ...args])
+  return { code, text: stdout + stderr }
 }
 
 export const runAgainst = (node: Fnd, ...args: string[]) =>

@@ -1,28 +1,16 @@
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { replaceFile } from '../../../src/base/files/fsync.ts'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { until } from '../../until.ts'
-import { Daemon } from '../docker/daemon.ts'
+import { startDaemons, startDockerCluster } from '../docker/cluster.ts'
 import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
 
 test('a volume takes over an upload from another node, and stays synced after a move', async () => {
   await using resources = new AsyncDisposableStack()
-  const daemons: Daemon[] = []
-  while (daemons.length < 2) daemons.push(resources.use(await Daemon.start({ bridge: true })))
-  const [first] = daemons as [Daemon]
+  const daemons = await startDaemons(resources, 2)
+  const [first] = daemons
   await makeShellImage(first.docker)
-  const cluster = resources.use(
-    await LocalCluster.prepare(3, at => ({
-      DOCKER_HOST: daemons[at]?.host ?? 'none',
-      FND_NETWORK_POOL_SIZE: '0',
-    })),
-  )
-  for (const node of cluster.nodes) {
-    await node.start()
-    resources.defer(async () => void (await node.stop()))
-  }
-  await cluster.waitUntilHealthy()
+  const cluster = await startDockerCluster(resources, daemons)
   using stack = new MountingStack(cluster.node(0), 'shop', { 'media/a': '1' })
   const web = shellService(['./media:/media'], { user: 'node' })
   const services = { web, front: shellService(['./media:/media:ro', '/cache']) }

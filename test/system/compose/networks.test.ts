@@ -1,8 +1,8 @@
 /** A proxy in `front`, a database in the internal network `back`, and an API in both. */
 import { expect, test } from 'bun:test'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { startDaemons, startDockerCluster } from '../docker/cluster.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { MountingStack, makeShellImage, shellService } from './mounting-stack.ts'
 
@@ -116,21 +116,10 @@ test.each([false, true])(
 
 test('networks hold across nodes', async () => {
   await using resources = new AsyncDisposableStack()
-  const daemons: Daemon[] = []
-  while (daemons.length < 2) daemons.push(resources.use(await Daemon.start({ bridge: true })))
-  const [first] = daemons as [Daemon]
+  const daemons = await startDaemons(resources, 2)
+  const [first] = daemons
   await makeShellImage(first.docker)
-  const cluster = resources.use(
-    await LocalCluster.prepare(3, at => ({
-      DOCKER_HOST: daemons[at]?.host ?? 'none',
-      FND_NETWORK_POOL_SIZE: '0',
-    })),
-  )
-  for (const node of cluster.nodes) {
-    await node.start()
-    resources.defer(async () => void (await node.stop()))
-  }
-  await cluster.waitUntilHealthy()
+  const cluster = await startDockerCluster(resources, daemons)
   using stack = new MountingStack(cluster.node(0), 'shop')
   await stack.deploy(services, { top, dockerHost: first.host })
   for (const [name, node] of Object.entries({ db: 2, api: 1, proxy: 1 }))

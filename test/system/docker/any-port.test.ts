@@ -1,9 +1,9 @@
 /** Services with `any-port` on two nodes, of which the first has a daemon with `userns-remap`. */
 import { expect, test } from 'bun:test'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { prepareDockerCluster } from './cluster.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImage } from './service-images.ts'
 
@@ -56,15 +56,9 @@ async function startCluster(stack: AsyncDisposableStack) {
   const plain = stack.use(await Daemon.start({ bridge: true }))
   for (const one of [remapped, plain])
     await makeServiceImage(one.docker, 'httpd', 'box:1', [], files)
-  const envOf = (at: number) => ({
-    DOCKER_HOST: [remapped, plain][at]?.host ?? 'none',
-    FND_NETWORK_POOL_SIZE: '0',
+  const cluster = await prepareDockerCluster(stack, [remapped, plain], {
     FND_ELECTION_TIMEOUT: '5s',
   })
-  const cluster = stack.use(await LocalCluster.prepare(3, envOf))
-  for (const node of cluster.nodes)
-    stack.defer(async () => void (node.isRunning && (await node.stop())))
-  await cluster.node(0).start()
   return { remapped, plain, cluster }
 }
 

@@ -19,8 +19,7 @@ test('a deploy waits for the next start if another command has cancelled the fir
   await using daemon = await Daemon.start({ bridge: true })
   const changes = ['CMD ["sh", "/start"]', 'EXPOSE 8080']
   await makeServiceImage(daemon.docker, 'httpd', 'store:1', changes, { '/start': script })
-  await using fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-  await fnd.start()
+  await using fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
   using work = new Workspace(fnd, { go: '' })
   await work.ok(line)
   const deploy = work.start(`${line} --config WAIT=slowly`)

@@ -10,7 +10,7 @@ import { runCli } from '../../cli/run-cli.ts'
 import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'
 import { makeImages } from './images.ts'
-import { newImage } from './images-of-apps.ts'
+import { newImage, pushNewImage } from './images-of-apps.ts'
 import { Registry } from './registry.ts'
 
 let daemon: Daemon
@@ -77,12 +77,7 @@ async function api(method: string, path: string, body?: unknown) {
   return { status: response.status, text }
 }
 
-async function inRegistry(name: string): Promise<{ name: string; id: string }> {
-  const created = await newImage(daemon)
-  const full = await registry.push(daemon.docker, created.name, name)
-  await daemon.docker.getImage(created.name).remove()
-  return { name: full, id: created.id }
-}
+const inRegistry = (path: string) => pushNewImage(daemon, registry, path)
 
 const setPassword = (app: string) =>
   cli(

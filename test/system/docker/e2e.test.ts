@@ -6,6 +6,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync } from 'node:fs'
 import { instanceLabel } from '../../../src/exec/docker/container/container-spec.ts'
+import { cli } from '../../cluster-e2e/local-cluster.ts'
 import { binary, type Deployed, Fnd, rssBytes } from '../../e2e/fnd.ts'
 import { StreamReceiver } from '../../logs/syslog/receiver.ts'
 import { randomFrom } from '../../random.ts'
@@ -71,15 +72,6 @@ function post(url: string, body = '', headers: Record<string, string> = {}): Pro
 }
 
 /** Runs the command line as a local user would. */
-async function cli(fnd: Fnd, ...options: string[]) {
-  const env = { ...fnd.environment, FND_URL: fnd.url, FND_TOKEN: fnd.token }
-  const child = Bun.spawn([binary, ...options], { env, stdout: 'pipe', stderr: 'pipe' })
-  const [stdout, stderr] = await Promise.all([
-    new Response(child.stdout).text(),
-    new Response(child.stderr).text(),
-  ])
-  return { code: await child.exited, stdout, stderr }
-}
 
 test('root without CAP_SYS_ADMIN runs an FDK image, without a limit on its socket', async () => {
   const fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_SPARE_WORKERS: '0' })

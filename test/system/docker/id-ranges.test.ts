@@ -1,8 +1,8 @@
 /** A container keeps its volume between daemons with and without `userns-remap`. */
 import { expect, test } from 'bun:test'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { until } from '../../until.ts'
+import { prepareDockerCluster } from './cluster.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImage } from './service-images.ts'
 
@@ -19,17 +19,10 @@ test('owners follow the daemon through moves, a restore and a backup', async () 
   await using plain = await Daemon.start({ bridge: true })
   await using remapped = await Daemon.start({ bridge: true, isRemapped: true })
   await makeServiceImage(plain.docker, 'httpd', 'base:1', [], { '/start': start })
-  await using cluster = await LocalCluster.prepare(3, at => ({
-    DOCKER_HOST: [plain, remapped][at]?.host ?? 'none',
-    FND_NETWORK_POOL_SIZE: '0',
+  await using resources = new AsyncDisposableStack()
+  const cluster = await prepareDockerCluster(resources, [plain, remapped], {
     FND_ELECTION_TIMEOUT: '5s',
-  }))
-  await using stops = new AsyncDisposableStack()
-  for (const node of cluster.nodes)
-    stops.defer(async () => {
-      if (node.isRunning) await node.stop()
-    })
-  await cluster.node(0).start()
+  })
   using work = new Workspace(cluster.node(0), { 'web/Dockerfile': 'FROM base:1\nCMD ["/start"]' })
   const expectStarts = async (count: number) => {
     const starts = () => work.get('/t/shop/web/private/starts')

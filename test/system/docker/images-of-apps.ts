@@ -12,6 +12,7 @@ import { type ImageSpec, Images } from '../../../src/exec/docker/images/images.t
 import type { Daemon } from './daemon.ts'
 import { makeImage } from './images.ts'
 import { noFiles } from './no-files.ts'
+import type { Registry } from './registry.ts'
 
 export interface Node extends AsyncDisposable {
   readonly images: Images
@@ -108,4 +109,17 @@ export async function newImage(
   const own = ['ENTRYPOINT ["/bin/sh"]', `LABEL number=${tag}`, ...changes]
   const id = await makeImage(daemon.docker, { base: 'shell', repo: 'made', tag, changes: own })
   return { name: `made:${tag}`, id }
+}
+
+/** A fresh image in the registry, and not in the daemon. */
+export async function pushNewImage(
+  daemon: Daemon,
+  registry: Registry,
+  path: string,
+  changes: readonly string[] = [],
+): Promise<{ name: string; id: string }> {
+  const { name, id } = await newImage(daemon, changes)
+  const full = await registry.push(daemon.docker, name, path)
+  await daemon.docker.getImage(name).remove()
+  return { name: full, id }
 }

@@ -1,43 +1,28 @@
 /** Which images stay in the daemon, which are removed, and what is loaded at the start. */
 
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { execFileSync } from 'node:child_process'
 import { chmodSync, mkdtempSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { StartError } from '../../../src/base/errors.ts'
+import { shared } from '../../shared.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
-import { type Node, newImage, openNode, outcomeOf, specOf } from './images-of-apps.ts'
+import { type Node, newImage, openNode, outcomeOf, pushNewImage, specOf } from './images-of-apps.ts'
 import { Registry } from './registry.ts'
+import { sharedDaemon } from './shared.ts'
 
-let daemon: Daemon
-let registry: Registry
 const dir = mkdtempSync(join(tmpdir(), 'fnd-kept-'))
 
 setDefaultTimeout(120_000)
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  registry = await Registry.start({ address: daemon.gateway ?? '' })
-})
-
-afterAll(async () => {
-  await registry?.stop()
-  await daemon?.stop()
-  rmSync(dir, { recursive: true, force: true })
-})
+const daemon = await sharedDaemon()
+const registry = shared(await Registry.start({ address: daemon.gateway ?? '' }))
+afterAll(() => rmSync(dir, { recursive: true, force: true }))
 
 let pushed = 0
-
-async function inRegistry(): Promise<{ name: string; id: string }> {
-  const { name, id } = await newImage(daemon)
-  pushed += 1
-  const full = await registry.push(daemon.docker, name, `kept/image${pushed}:1`)
-  await daemon.docker.getImage(name).remove()
-  return { name: full, id }
-}
+const inRegistry = () => pushNewImage(daemon, registry, `kept/image${++pushed}:1`)
 
 async function exists(name: string): Promise<boolean> {
   return daemon.docker

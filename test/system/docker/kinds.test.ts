@@ -15,7 +15,7 @@ import { cli } from '../../tls/clients.ts'
 import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'
 import { followProgress, makeImages } from './images.ts'
-import { newImage, openNode, outcomeOf, specOf } from './images-of-apps.ts'
+import { type Node, newImage, openNode, outcomeOf, specOf } from './images-of-apps.ts'
 import { startPodman } from './podman.ts'
 import { Registry } from './registry.ts'
 
@@ -102,19 +102,23 @@ describe.each([
     expect(await responseOf(fn.url)).toBe('ran\n')
   })
 
-  test('a program reads exactly the input that it is sent', async () => {
-    await using node = openNode(daemon)
+  async function startWithInput({ engine }: Node, command: string[]) {
     const { id } = await daemon.docker.createContainer({
       Image: await loaded('closed-tmp'),
-      Entrypoint: ['/busybox', 'cat'],
+      Entrypoint: command,
       OpenStdin: true,
       StdinOnce: true,
       HostConfig: { NetworkMode: 'none' },
     })
     const stdout = new ContainerStdio()
-    const { engine } = node
     const container = new Container({ engine, id, instanceId: id, output: new Collector(), stdout })
     await container.start()
+    return { container, stdout }
+  }
+
+  test('a program reads exactly the input that it is sent', async () => {
+    await using node = openNode(daemon)
+    const { container, stdout } = await startWithInput(node, ['/busybox', 'cat'])
     const stdin = stdinOf(container.streams.stdin)
     await stdin.write(Buffer.from('rows'))
     stdin.end()
@@ -124,17 +128,12 @@ describe.each([
 
   test('output is complete when the program has exited before its input is written', async () => {
     await using node = openNode(daemon)
-    const { id } = await daemon.docker.createContainer({
-      Image: await loaded('closed-tmp'),
-      Entrypoint: ['/busybox', 'sh', '-c', '/busybox sleep 0.3; echo ran'],
-      OpenStdin: true,
-      StdinOnce: true,
-      HostConfig: { NetworkMode: 'none' },
-    })
-    const stdout = new ContainerStdio()
-    const { engine } = node
-    const container = new Container({ engine, id, instanceId: id, output: new Collector(), stdout })
-    await container.start()
+    const { container, stdout } = await startWithInput(node, [
+      '/busybox',
+      'sh',
+      '-c',
+      '/busybox sleep 0.3; echo ran',
+    ])
     // Blocks like a busy server, so that the write precedes the read of the output.
     Bun.sleepSync(1500)
     await Promise.allSettled([stdinOf(container.streams.stdin).write(Buffer.from('unread'))])

@@ -10,7 +10,7 @@ import { alwaysFreshMs } from '../../../src/exec/docker/images/images.ts'
 import { shared } from '../../shared.ts'
 import { until } from '../../until.ts'
 import { followProgress } from './images.ts'
-import { newImage, openNode, outcomeOf, specOf } from './images-of-apps.ts'
+import { newImage, openNode, outcomeOf, pushNewImage, specOf } from './images-of-apps.ts'
 import { Registry } from './registry.ts'
 import { sharedDaemon } from './shared.ts'
 
@@ -41,15 +41,10 @@ const auth = () => ({ FN_DOCKER_AUTH: registry.dockerConfig })
 let pushed = 0
 
 /** A fresh image in the registry, and not in the daemon. */
-async function privateImage(
-  changes: readonly string[] = [],
-): Promise<{ name: string; id: string }> {
-  const { name, id } = await newImage(daemon, changes)
-  pushed += 1
-  const pushedName = await registry.push(daemon.docker, name, `p/image${pushed}:1`)
-  await daemon.docker.getImage(name).remove()
+async function privateImage(changes: readonly string[] = []) {
+  const image = await pushNewImage(daemon, registry, `p/image${++pushed}:1`, changes)
   registry.requests.length = 0
-  return { name: pushedName, id }
+  return image
 }
 
 /** Points the registry's tag at another image, while the daemon's tag keeps the old one. */

@@ -1,8 +1,8 @@
 /** The volume of a container keeps its owners, on two nodes with a daemon each. */
 import { expect, test } from 'bun:test'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { until } from '../../until.ts'
+import { prepareDockerCluster } from './cluster.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImage } from './service-images.ts'
 
@@ -29,17 +29,8 @@ test("the image's files and owners fill a volume, and survive a move and a resto
   await using first = await Daemon.start({ bridge: true })
   await using second = await Daemon.start({ bridge: true })
   await makeServiceImage(first.docker, 'httpd', 'base:1', [], { '/start': start })
-  await using cluster = await LocalCluster.prepare(3, at => ({
-    DOCKER_HOST: [first, second][at]?.host ?? 'none',
-    FND_NETWORK_POOL_SIZE: '0',
-  }))
-  // A node that is killed leaves its containers running.
-  await using stops = new AsyncDisposableStack()
-  for (const node of cluster.nodes)
-    stops.defer(async () => {
-      if (node.isRunning) await node.stop()
-    })
-  await cluster.node(0).start()
+  await using resources = new AsyncDisposableStack()
+  const cluster = await prepareDockerCluster(resources, [first, second])
   using work = new Workspace(cluster.node(0), { 'web/Dockerfile': dockerfile })
   const serves = (path: string, text: string) =>
     until(async () => (await work.get(`/t/shop/web/${path}`)) === text, `${path}: ${text}`, 60_000)

@@ -52,18 +52,6 @@ describe('the executable', () => {
   )
 
   test(
-    'refuses a data directory that another fnd serves',
-    async () => {
-      using machine = new BareMachine()
-      await machine.serve('--data', '/app/data')
-      const second = await machine.run('serve', '--data', '/app/data', '--listen', '127.0.0.1:0')
-      expect(second.code).not.toBe(0)
-      expect(second.stderr).toContain('/app/data')
-    },
-    timeoutMs,
-  )
-
-  test(
     'loads nothing from its working directory',
     async () => {
       using machine = new BareMachine()

@@ -63,8 +63,7 @@ for dir in /sys/fs/cgroup /sys/fs/cgroup/*; do
 done`
 
 test('fnd runs without cgroups if they have become read-only', async () => {
-  await using fnd = new Fnd()
-  await fnd.start()
+  await using fnd = await Fnd.start()
   const fn = await fnd.deploy('hello', hello)
   // A killed fnd leaves its cgroups behind.
   await fnd.stop('SIGKILL')

@@ -3,8 +3,7 @@ import { Fnd } from '../../e2e/fnd.ts'
 import { GroupProject, oneByOne } from '../../rollout/groups/project.ts'
 
 test('every kind of change takes one member at a time, and stops at one that fails', async () => {
-  await using fnd = new Fnd()
-  await fnd.start()
+  await using fnd = await Fnd.start()
   using user = new GroupProject(fnd)
   user.describe({ count: 2 })
   await user.ok('deploy')
@@ -31,8 +30,7 @@ test('every kind of change takes one member at a time, and stops at one that fai
 }, 400_000)
 
 test('a member that is down is a warning, and a deploy repairs a group that is down', async () => {
-  await using fnd = new Fnd()
-  await fnd.start()
+  await using fnd = await Fnd.start()
   using user = new GroupProject(fnd)
   user.describe({ mode: 'broken', needsPeer: true })
   await user.fails('deploy')

@@ -5,8 +5,7 @@ import { GroupProject } from '../../rollout/groups/project.ts'
 import { until } from '../../until.ts'
 
 test('an emptied member is no copy until it has been up', async () => {
-  await using fnd = new Fnd()
-  await fnd.start()
+  await using fnd = await Fnd.start()
   using user = new GroupProject(fnd)
   user.describe({ count: 2 })
   await user.ok('deploy')
@@ -19,8 +18,7 @@ test('an emptied member is no copy until it has been up', async () => {
 }, 400_000)
 
 test('a member that is up is not replaced while another is missing', async () => {
-  await using fnd = new Fnd()
-  await fnd.start()
+  await using fnd = await Fnd.start()
   using user = new GroupProject(fnd)
   user.describe()
   await user.ok('deploy')
@@ -33,8 +31,7 @@ test('a member that is up is not replaced while another is missing', async () =>
 }, 400_000)
 
 test('the release command of the primary is the last', async () => {
-  await using fnd = new Fnd()
-  await fnd.start()
+  await using fnd = await Fnd.start()
   using user = new GroupProject(fnd)
   user.describe({ count: 2 })
   await user.ok('deploy')

@@ -1,10 +1,9 @@
 /** MongoDB's replica set on three nodes, configured as it would be under Docker Compose. */
 import { expect, test } from 'bun:test'
 import type { WireVolume } from '../../../src/wire/volumes.ts'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { until } from '../../until.ts'
 import { MountingStack } from '../compose/mounting-stack.ts'
-import { Daemon } from '../docker/daemon.ts'
+import { startDaemons, startDockerCluster } from '../docker/cluster.ts'
 import { importImage } from '../recipes/images.ts'
 
 const waitMs = 180_000
@@ -47,17 +46,9 @@ function servicesOf(LEVEL: string): object {
 
 test('the members form a set, which keeps its writes through a deploy and a drain', async () => {
   await using resources = new AsyncDisposableStack()
-  const daemons: Daemon[] = []
-  while (daemons.length < 3) daemons.push(resources.use(await Daemon.start({ bridge: true })))
+  const daemons = await startDaemons(resources, 3)
   for (const daemon of daemons) await importImage(daemon, 'mongo:8')
-  const cluster = resources.use(
-    await LocalCluster.start(3, at => ({
-      DOCKER_HOST: daemons[at]?.host ?? 'none',
-      FND_NETWORK_POOL_SIZE: '0',
-      FND_ELECTION_TIMEOUT: '5s',
-    })),
-  )
-  for (const node of cluster.nodes) resources.defer(async () => void (await node.stop()))
+  const cluster = await startDockerCluster(resources, daemons, { FND_ELECTION_TIMEOUT: '5s' })
   using stack = new MountingStack(cluster.node(0), 'shop', { 'client.js': client })
   const top = { volumes: Object.fromEntries(members.map(name => [name, null])) }
   await stack.deploy(servicesOf('1'), { top })

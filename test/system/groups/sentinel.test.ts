@@ -1,10 +1,9 @@
 /** A real program as two groups of a Compose file. The sentinels have no volumes. */
 import { expect, test } from 'bun:test'
 import type { WireVolume } from '../../../src/wire/volumes.ts'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { until } from '../../until.ts'
 import { MountingStack } from '../compose/mounting-stack.ts'
-import { Daemon } from '../docker/daemon.ts'
+import { startDaemons, startDockerCluster } from '../docker/cluster.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
 
 const scripts = {
@@ -46,18 +45,10 @@ function servicesOf(LEVEL: string): object {
 
 test('Redis with Sentinel keeps a key through a deploy, a drain and a replacement', async () => {
   await using resources = new AsyncDisposableStack()
-  const daemons: Daemon[] = []
-  while (daemons.length < 3) daemons.push(resources.use(await Daemon.start({ bridge: true })))
-  const [{ docker, host: dockerHost }] = daemons as [Daemon]
+  const daemons = await startDaemons(resources, 3)
+  const [{ docker, host: dockerHost }] = daemons
   await makeServiceImage(docker, 'redis', 'redis:1', [], scripts)
-  const cluster = resources.use(
-    await LocalCluster.start(3, at => ({
-      DOCKER_HOST: daemons[at]?.host ?? 'none',
-      FND_NETWORK_POOL_SIZE: '0',
-      FND_ELECTION_TIMEOUT: '5s',
-    })),
-  )
-  for (const node of cluster.nodes) resources.defer(async () => void (await node.stop()))
+  const cluster = await startDockerCluster(resources, daemons, { FND_ELECTION_TIMEOUT: '5s' })
   using stack = new MountingStack(cluster.node(0), 'shop')
   const options = { dockerHost, top: { volumes: { r1: null, r2: null, r3: null } } }
   await stack.deploy(servicesOf('1'), options)

@@ -1,7 +1,8 @@
 /** Which points are kept and chosen while a volume is broken. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import type { WireOffsite } from '../../../src/wire/offsite.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { sharedFnd } from '../../e2e/fnd.ts'
+import { shared } from '../../shared.ts'
 import { runSteps, storyMs } from '../story.ts'
 import { Site, serverEnv, untilWarns, withLogin } from './site.ts'
 import { S3Store } from './store.ts'
@@ -9,24 +10,18 @@ import { liveThroughWeek } from './week.ts'
 
 setDefaultTimeout(400_000)
 
-const node = new Fnd(serverEnv)
-let store: S3Store
+const node = sharedFnd(serverEnv)
+const store = shared(await S3Store.start())
 let site: Site
 let summaries: string[]
 
 beforeAll(async () => {
-  store = await S3Store.start()
-  await node.start()
   site = new Site(node, store)
   await site.deploy()
   summaries = await liveThroughWeek(site)
 })
 
-afterAll(async () => {
-  site[Symbol.dispose]()
-  await node[Symbol.asyncDispose]()
-  await store[Symbol.asyncDispose]()
-})
+afterAll(() => site[Symbol.dispose]())
 
 async function shopAt(flags: string, server = node): Promise<string> {
   const line = `restore ${site.bucket} --app shop --as old --yes ${flags}`.trim()

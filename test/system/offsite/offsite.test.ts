@@ -4,7 +4,8 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { WireOffsite } from '../../../src/wire/offsite.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../../e2e/fnd.ts'
+import { shared } from '../../shared.ts'
 import { until } from '../../until.ts'
 import { Receiver } from '../../webhook/receiver.ts'
 import { runSteps, storyMs } from '../story.ts'
@@ -13,23 +14,17 @@ import { credentials, S3Store } from './store.ts'
 
 setDefaultTimeout(240_000)
 
-const node = new Fnd(serverEnv)
-let store: S3Store
+const node = sharedFnd(serverEnv)
+const store = shared(await S3Store.start())
 let site: Site
 
 beforeAll(async () => {
-  store = await S3Store.start()
-  await node.start()
   site = new Site(node, store)
   site.write({ 'web/library.bin': randomBytes(2e6) })
   await site.deploy()
 })
 
-afterAll(async () => {
-  site[Symbol.dispose]()
-  await node[Symbol.asyncDispose]()
-  await store[Symbol.asyncDispose]()
-})
+afterAll(() => site[Symbol.dispose]())
 
 function clearFaults(): void {
   store.inject = undefined

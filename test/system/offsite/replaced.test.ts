@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { statSync } from 'node:fs'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { sharedFnd } from '../../e2e/fnd.ts'
+import { shared } from '../../shared.ts'
 import { until } from '../../until.ts'
 import { Receiver } from '../../webhook/receiver.ts'
 import { runSteps, storyMs } from '../story.ts'
@@ -11,15 +12,13 @@ import { S3Store } from './store.ts'
 
 setDefaultTimeout(240_000)
 
-const node = new Fnd(serverEnv)
-let store: S3Store
+const node = sharedFnd(serverEnv)
+const store = shared(await S3Store.start())
 let site: Site
 let runs = 0
 const counter = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: () => Response.json(++runs) })
 
 beforeAll(async () => {
-  store = await S3Store.start()
-  await node.start()
   site = new Site(node, store)
   site.write({ 'bill.js': `export default () => fetch('${counter.url}')` })
   const { fn_id: id } = await site.json('deploy bill.js --app shop')
@@ -31,8 +30,6 @@ beforeAll(async () => {
 
 afterAll(async () => {
   site[Symbol.dispose]()
-  await node[Symbol.asyncDispose]()
-  await store[Symbol.asyncDispose]()
   await counter.stop(true)
 })
 

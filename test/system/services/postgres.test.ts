@@ -7,8 +7,7 @@ import { deployPostgres, startScript, urlOf } from '../../ports/postgres.ts'
 import { until } from '../../until.ts'
 
 test('PostgreSQL shuts down cleanly during a query, and new clients wait for it', async () => {
-  await using server = new Fnd({})
-  await server.start()
+  await using server = await Fnd.start({})
   using user = new Workspace(server)
   const url = urlOf(await deployPostgres(server, user))
   const query = (sql: string) => Bun.$`psql ${url} -qAtc ${sql} 2>&1`.nothrow().text()
@@ -39,8 +38,7 @@ test('PostgreSQL shuts down cleanly during a query, and new clients wait for it'
 }, 240_000)
 
 test('a PostgreSQL that Patroni runs is still up when Patroni gets the stop signal', async () => {
-  await using server = new Fnd({})
-  await server.start()
+  await using server = await Fnd.start({})
   using user = new Workspace(server)
   await deployPostgres(server, user)
   user.write({
