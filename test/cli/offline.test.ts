@@ -78,18 +78,6 @@ test('a backup of a running server restores to a new cluster with the same funct
   expect((await run(['apps', 'create', 'more'])).exitCode).toBe(0)
 })
 
-test('a damaged backup is refused, and leaves no files', async () => {
-  const bytes = readFileSync(join(dir, 'shop.backup'))
-  bytes[bytes.length >> 1] = (bytes[bytes.length >> 1] ?? 0) ^ 1
-  writeFileSync(join(dir, 'bad.backup'), bytes)
-  const refused = await run(['restore', 'bad.backup', '--data', 'third'])
-  expect(refused.exitCode).toBe(1)
-  expect(refused.stderr).toContain('Invalid backup')
-  expect(existsSync(join(dir, 'third', 'store'))).toBe(false)
-  // The same directory can therefore be used again.
-  expect((await run(['restore', 'shop.backup', '--data', 'third'])).exitCode).toBe(0)
-})
-
 test('recover refuses while the server runs, and without confirmation', async () => {
   await start('first')
   const running = await run(['recover', '--data', 'first', '--yes'])

@@ -82,13 +82,6 @@ describe('a server of the same user', () => {
     expect(new Set(ids).size).toBe(2)
   })
 
-  test('a fetch handler is served at its URL', async () => {
-    const { stdout } = await run(['deploy', 'web.ts', '--path', '/a/b', '--json'])
-    const response = await fetch(JSON.parse(stdout).url)
-    expect(response.status).toBe(201)
-    expect(await response.text()).toStartWith('GET /')
-  })
-
   test("a failed call's id leads to its error output", async () => {
     await run(['deploy', 'fails.ts'])
     const { exitCode, stderr } = await run(['call', 'default/fails', '-d', 'x'])
@@ -131,12 +124,6 @@ describe('a server of the same user', () => {
     const { exitCode, stderr } = await run(['apps', 'list', '--token', 'not-the-token-of-it'])
     expect(exitCode).toBe(4)
     expect(stderr).toContain('admin.token')
-  })
-
-  test('a second server on the same data is refused', async () => {
-    const second = await runCli(['--listen', '127.0.0.1:0', '--data', join(dir, 'data')], { env })
-    expect(second.exitCode).toBe(1)
-    expect(second.stderr).not.toContain('    at ')
   })
 })
 

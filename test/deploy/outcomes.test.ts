@@ -123,7 +123,7 @@ test.each([
 ])('a change after which / fails warns once: %s', async (app, flags) => {
   using work = new Workspace(fnd, service('one', 'Number(process.env.STATUS ?? 200)'))
   const warningsOf = async (line: string) =>
-    (await work.start(line).ended).match(/GET \/ with \d+/g)
+    (await work.start(line).ended).match(/(?<=warning: .* responded to )GET \/ with \d+/g)
   const deploy = `deploy web --app ${app} --memory 128${flags}`
   expect(await warningsOf(`${deploy} --config STATUS=500`)).toEqual(['GET / with 500'])
   expect(await warningsOf(`config unset ${app}/web STATUS`)).toBeNull()

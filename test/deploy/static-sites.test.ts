@@ -274,7 +274,10 @@ test.each([
 test('requests count as calls, and neither queue nor start anything', async () => {
   expect(await get('/', {}, 'POST')).toMatchObject({ status: 405, headers: { allow: 'GET, HEAD' } })
   expect(await work.invoke(`/invoke/${fnId}`)).toBe('home')
+  const queued = await get('/about', { 'fn-invoke-type': 'detached' }, 'POST')
+  expect([queued.status, queued.text]).toEqual([400, expect.stringContaining('static site')])
   expect((await get('/about', { 'fn-invoke-type': 'detached' })).status).toBe(400)
+  expect(await work.ok('calls')).toContain('no queued calls')
   const admin = { headers: { authorization: `Bearer ${node.token}` } }
   expect(await work.get('/metrics', admin)).toMatch(
     new RegExp(`^fn_completed.*${fnId}"} [1-9]`, 'm'),

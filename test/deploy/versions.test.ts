@@ -3,7 +3,6 @@
 import { expect, test } from 'bun:test'
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { versionsKept } from '../../src/store/state/kinds/versions.ts'
 import { clusterTimeoutMs, LocalCluster } from '../cluster-e2e/local-cluster.ts'
 import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
@@ -42,13 +41,6 @@ test('a rollback restores code and config, and skips versions rolled back earlie
   await work.ok('rollback back v2')
   expect(await work.get(url)).toBe('bad 3')
   expect(await work.fails('rollback back v9')).toMatch(/^5 .*no version v9\n.*v3, v2, v1/s)
-})
-
-test('a rollback to a dropped version says why it is missing', async () => {
-  using work = new Workspace(fnd)
-  for (let version = 1; version <= versionsKept + 1; version++)
-    await deploy(work, 'many', `word${version}`)
-  expect(await work.fails('rollback many v1')).toMatch(/^5 .*no version v1, because it is too old/s)
 })
 
 test('a version is tested at its own URL, gets a canary share, then all calls', async () => {
@@ -118,6 +110,10 @@ test("image updates through Fn's API create versions, and ten are kept", async (
   expect(
     (await fnd.request('PUT', `/fnd/v1/fns/${id}/traffic`, { shares: { 4: 100 } })).status,
   ).toBe(404)
+  using work = new Workspace(fnd)
+  expect(await work.fails('rollback e2e/many v1')).toMatch(
+    /^5 .*no version v1, because it is too old/s,
+  )
 })
 
 test('a backup contains the code of retained versions', async () => {

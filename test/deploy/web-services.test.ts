@@ -29,16 +29,6 @@ test('--build builds first, and the deploy prints the mode and what it left out'
   expect(await work.get(`${JSON.parse(stdout).url}/a/b`)).toBe('/a/b')
 })
 
-test('a service that responds with 500 gets a warning', async () => {
-  using work = new Workspace(fnd, {
-    'odd/a.js': serving(`(res.statusCode = 500, 'ok')`),
-    'odd/Procfile': 'web: node a.js',
-  })
-  const { code, stderr } = await work.run('deploy odd')
-  expect(code, stderr).toBe(0)
-  expect(stderr).toContain('warning: the service responded to GET / with 500')
-})
-
 test("a failure shows the service's output and a hint for its cause", async () => {
   using work = new Workspace(fnd, {
     'key/package.json': starts,

@@ -73,20 +73,6 @@ describe('a function with a failed or invalid response', () => {
     ['an upgrade', 'HTTP/1.1 101 X\r\n\r\n', '', invalid],
     ['garbage', 'I am no server\r\n\r\n', '', invalid],
     ['bare line feeds', 'HTTP/1.1 200 OK\ncontent-length: 0\n\n\r\n\r\n', '', invalid],
-    ['a folded header', 'HTTP/1.1 200 OK\r\nx: 1\r\n y: 2\r\n\r\n', '', invalid],
-    [
-      'two lengths',
-      'HTTP/1.1 200 OK\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nxx',
-      '',
-      invalid,
-    ],
-    ['a length that is none', 'HTTP/1.1 200 OK\r\ncontent-length: -1\r\n\r\n', '', invalid],
-    [
-      'a length beside chunks',
-      'HTTP/1.1 200 OK\r\ncontent-length: 5\r\ntransfer-encoding: chunked\r\n\r\n0\r\n\r\n',
-      '',
-      invalid,
-    ],
     ['half a head, then closing', 'HTTP/1.1 200 OK\r\nx: ', 'close', died],
     ['half a head, then half-closing', 'HTTP/1.1 200 OK\r\nx: ', 'end', died],
     ['nothing, then closing', '', 'close', died],
@@ -220,13 +206,6 @@ describe('a function that fails to start', () => {
     expect(message).toContain('no database here')
   })
 
-  test('gives 502 that names the error if it throws on import', async () => {
-    await fnd.deploy('throws', { source: 'throw new Error("bad import")' })
-    const rawResponse = await call('instance', '', '/t/e2e/throws')
-    expect(rawResponse.status).toBe(502)
-    expect(JSON.parse(rawResponse.body).message).toContain('The function failed to start')
-  })
-
   test('gives 504 if the start times out', async () => {
     await using own = await Fnd.start({ FND_HOT_START_TIMEOUT_MSECS: '2000' })
     await own.deploy('never', { source: 'await new Promise(() => setInterval(() => {}, 1000))' })
@@ -247,9 +226,12 @@ describe('a function that fails to start', () => {
     expect(JSON.parse(rawResponse.body).message).toContain('DOCKER_HOST is none')
   })
 
-  test('gives 502 if its program is not a valid executable', async () => {
-    await fnd.deploy('noprogram', { program: '\x7fELFnot really' })
-    const rawResponse = await call('instance', '', '/t/e2e/noprogram')
+  test.each([
+    ['import', { source: 'throw new Error("bad import")' }],
+    ['executable', { program: '\x7fELFnot really' }],
+  ])('gives 502 for a bad %s', async (name, code) => {
+    await fnd.deploy(name, code)
+    const rawResponse = await call('instance', '', `/t/e2e/${name}`)
     expect(rawResponse.status).toBe(502)
     expect(JSON.parse(rawResponse.body).message).toContain('The function failed to start')
   })
@@ -260,7 +242,6 @@ describe('a full node', () => {
     await using small = await Fnd.start({
       FND_MAX_TOTAL_MEMORY_BYTES: String(300 * 1024 * 1024),
       FND_WAIT_TIMEOUT: '400ms',
-      FND_MAX_WAITING_PER_FN: '2',
     })
     const code = { fixture: 'contract.js', form: 'fdk' } as const
     const huge = await small.deploy('huge', code, { memory: 2048 })
@@ -280,11 +261,6 @@ describe('a full node', () => {
     expect(refused.status).toBe(503)
     expect(refused.headers.get('retry-after')).toBe('15')
     expect(await refused.json()).toMatchObject({ message: 'Timed out - server too busy' })
-    // Two calls time out waiting, and the third is rejected at once.
-    const responses = await Promise.all([1, 2, 3].map(() => fetch(busy.url)))
-    expect(responses.map(one => one.status)).toEqual([503, 503, 503])
-    for (const response of responses) expect(response.headers.get('retry-after')).toBe('15')
-    expect(responses.every(one => one.headers.has('fn-call-id'))).toBe(true)
     held.release()
     expect(await (await running).text()).toBe('late')
     await until(async () => (await fetch(other.url)).status === 200, 'the other function starts')

@@ -210,14 +210,9 @@ async function deployUntil(
 
 test('a second fnd on the same data directory refuses to start and says why', async () => {
   const fnd = await startFnd()
-  const second = Bun.spawn([binary], {
-    env: fnd.environment,
-    cwd: fnd.dir,
-    stdout: 'pipe',
-    stderr: 'pipe',
-  })
-  const [text, code] = await Promise.all([new Response(second.stderr).text(), second.exited])
-  expect(code).not.toBe(0)
+  const { code, stderr: text } = await fnd.runBeside([binary])
+  expect(code).toBe(1)
+  expect(text).not.toContain('    at ')
   expect(text).toContain(fnd.dataDir)
   expect(text).toContain(String(fnd.pid))
   expect((await fetch(`${fnd.url}/healthz`)).status).toBe(200)

@@ -167,6 +167,7 @@ describe('waiting calls', () => {
       Array.from({ length: 6 }, async () => {
         const response = await fetch(one.url)
         const ms = performance.now() - startedMs
+        expect(response.headers.has('fn-call-id')).toBe(true)
         return { status: response.status, retry: response.headers.get('retry-after'), ms }
       }),
     )

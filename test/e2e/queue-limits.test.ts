@@ -1,7 +1,7 @@
 /** The queue at the node's configured limits and at its memory limit. */
 
 import { expect, test } from 'bun:test'
-import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { cli } from '../cluster-e2e/local-cluster.ts'
 import { until } from '../until.ts'
@@ -85,18 +85,4 @@ test('visitors who fill their share keep out no route or token, and status warns
   expect((await cli(fnd, 'call', '--async', 'e2e/f')).code).toBe(0)
   const { stdout } = await cli(fnd, 'status')
   expect(stdout).toContain('the queue has refused calls of e2e/f')
-})
-
-test('a static site queues nothing', async () => {
-  await using fnd = await Fnd.start()
-  const site = join(fnd.dataDir, 'site-source')
-  mkdirSync(site)
-  writeFileSync(join(site, 'index.html'), 'hello')
-  expect((await cli(fnd, 'deploy', site, '--app', 'blog', '--name', 'site')).code).toBe(0)
-  const refused = await detach(`${fnd.url}/t/blog/site/`)
-  expect([refused.status, await refused.text()]).toEqual([
-    400,
-    expect.stringContaining('static site'),
-  ])
-  expect((await cli(fnd, 'calls')).stdout).toContain('no queued calls')
 })

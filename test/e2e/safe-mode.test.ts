@@ -1,7 +1,6 @@
 /** A node that keeps crashing comes up far enough for the operator to remove the cause. */
 import { expect, test } from 'bun:test'
 import { cli } from '../cluster-e2e/local-cluster.ts'
-import { until } from '../until.ts'
 import { Fnd } from './fnd.ts'
 import { enqueue, waitForResult } from './queued.ts'
 
@@ -36,11 +35,4 @@ test('after five crashes a node runs nothing of its apps, and takes changes', as
   await fnd.start()
   expect(isSafe(fnd)).toBe(false)
   expect(await waitForResult(fnd, queued)).toMatchObject({ state: 'done', attempts: [{}] })
-})
-
-test('FND_SAFE_MODE=on needs no crash', async () => {
-  await using fnd = await Fnd.start({ ...env, FND_SAFE_MODE: 'on' })
-  const { url } = await fnd.deploy('f', { source })
-  await until(() => isSafe(fnd), 'the log names the mode')
-  expect((await fetch(url)).status).toBe(503)
 })

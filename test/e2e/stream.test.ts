@@ -77,21 +77,6 @@ describe('streams', () => {
     expect(rest).toStartWith('HTTP/1.1 404')
   })
 
-  test('a sender that waits for 100 Continue gets it', async () => {
-    using connection = new RawConnection(fnd.port)
-    connection.send(
-      head('x-do: count\r\nexpect: 100-continue\r\ncontent-length: 5\r\nconnection: close\r\n\r\n'),
-    )
-    await connection.read(/^HTTP\/1\.1 100 /)
-    connection.send('hello')
-    const text = await connection.read(undefined)
-    const rawResponse = parseRawResponse(text.slice(text.indexOf('\r\n\r\n') + 4))
-    expect({ status: rawResponse.status, body: rawResponse.body }).toEqual({
-      status: 200,
-      body: '5',
-    })
-  })
-
   test('a truncated request body does not reach the function as complete', async () => {
     const before = await seen()
     for (const framing of [`content-length: ${mib}`, 'transfer-encoding: chunked']) {

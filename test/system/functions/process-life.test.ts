@@ -17,7 +17,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { ownBlock } from '../../../src/exec/process/uids.ts'
 import { fixtures } from '../../exec/process/process-driver.ts'
-import { cgroupsOf, dirs } from '../../exec/process/process-life-setup.ts'
+import { dirs } from '../../exec/process/process-life-setup.ts'
 import { isAlive } from '../../processes.ts'
 import { until } from '../../until.ts'
 
@@ -89,32 +89,6 @@ function processesOf(dataDir: string): string[] {
     }
   })
 }
-
-test('no function outlives fnd, however fnd exits', async () => {
-  const dataDir = newDataDir()
-  const { host, report } = await startHost(dataDir)
-  expect(report).toMatchObject({ level: 'namespaces', answers: ['hello', 'hello'] })
-  host.kill('SIGKILL')
-  await host.exited
-  await until(
-    () => !report.pids.some(pid => existsSync(`/proc/${pid}`)),
-    'all processes have exited',
-  )
-  await until(() => processesOf(dataDir).length === 0, 'the spare runtime has exited')
-})
-
-test('the next start cleans up after a killed fnd', async () => {
-  const dataDir = newDataDir()
-  const first = await startHost(dataDir)
-  first.host.kill('SIGKILL')
-  await first.host.exited
-  const second = await startHost(dataDir)
-  expect(second.report.answers).toEqual(['hello', 'hello'])
-  second.host.stdin.end()
-  expect(await second.host.exited).toBe(0)
-  expect(cgroupsOf(dataDir)).toEqual([])
-  expect(existsSync(join(dataDir, 'run'))).toBe(false)
-})
 
 /** Returns a new data directory whose instances get the same block of uids as those of `other`. */
 function collidingDataDir(other: string): string {

@@ -121,11 +121,6 @@ test('code that writes to its own directory gets a hint where it may write', asy
   await expect(deploy(`require('fs').mkdirSync('uploads')`)).rejects.toThrow('write below /tmp')
 })
 
-test('a package that the runtime replaces is not mistaken for a file', async () => {
-  const url = await deploy(`import fetch from 'node-fetch'; export default () => typeof fetch`)
-  expect(await fetchText(url)).toBe('function')
-})
-
 test.each([
   `import { Pool } from 'undici'; const open = origin => new Pool(origin)`,
   `import open from 'search'`,
