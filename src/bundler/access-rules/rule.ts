@@ -1,7 +1,8 @@
 /** What the searches for another platform's access rules have in common. */
 import { readdirSync } from 'node:fs'
-import { homedir, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { homeFrom } from '../../config/user-dirs.ts'
 import type { DroppedRule } from '../../model/manifests/dropped-rule.ts'
 import { statOf } from '../trace/references.ts'
 
@@ -20,7 +21,7 @@ export interface Served {
 export function dirsAbove(dir: string): string[] {
   const isTop = ['package.json', '.git'].some(name => statOf(join(dir, name)) !== undefined)
   const parent = dirname(dir)
-  const isShared = [dirname(parent), homedir(), tmpdir()].includes(parent)
+  const isShared = [dirname(parent), homeFrom({}), tmpdir()].includes(parent)
   return isTop || isShared ? [dir] : [dir, ...dirsAbove(parent)]
 }
 
