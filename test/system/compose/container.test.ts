@@ -1,22 +1,14 @@
 /** A service gets the container that its image expects of Compose. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from '../docker/daemon.ts'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { sharedDockerNode } from '../docker/shared.ts'
 import { Reader, recipeMs } from '../recipes/reader.ts'
 
 setDefaultTimeout(recipeMs)
 
-const resources = new AsyncDisposableStack()
-let fnd: Fnd
-let daemon: Daemon
-beforeAll(async () => {
-  daemon = resources.use(await Daemon.start({ bridge: true }))
-  await makeServiceImage(daemon.docker, 'httpd', 'box:1', ['ENV GONE=image KEPT=image'])
-  fnd = resources.use(await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  resources.defer(() => fnd.stop('SIGKILL').then(() => daemon.stop()))
-})
-afterAll(() => resources.disposeAsync())
+const { daemon, fnd } = await sharedDockerNode(docker =>
+  makeServiceImage(docker, 'httpd', 'box:1', ['ENV GONE=image KEPT=image']),
+)
 
 const serve = 'exec httpd -f -p 80 -h /www'
 const newReader = (): Reader => new Reader({ fnd, caFile: '', dockerHost: daemon.host })

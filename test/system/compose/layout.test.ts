@@ -117,17 +117,11 @@ test('a running service has its new subfolders before a job that depends on it',
 test('a bundle of mounted files runs no command', async () => {
   using stack = new MountingStack(fnd, 'misnamed', { 'conf/a': '' })
   await stack.deploy({ web: shellService(['./conf:/conf:ro']) })
-  const headers = { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/json' }
-  const get = async (path: string) => (await fetch(`${fnd.url}/v2/${path}`, { headers })).text()
-  const [app] = JSON.parse(await get('apps?name=misnamed')).items
-  const stored = await get(`fns?app_id=${app.id}`)
+  const stored = JSON.stringify(
+    await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId('misnamed')}`),
+  )
   const [, hash] = /"fnd.io\/files":"([^"]+)"/.exec(stored) ?? []
-  const create = async (path: string, body: object) => {
-    const init = { method: 'POST', headers, body: JSON.stringify(body) }
-    return Object(await (await fetch(`${fnd.url}/v2/${path}`, init)).json()).id
-  }
-  const appId = await create('apps', { name: 'plain' })
-  await create('fns', { app_id: appId, name: 'code', image: `bundle:${hash}` })
+  await fnd.create('code', `bundle:${hash}`, { app: 'plain' })
   expect(await stack.fails('exec plain/code -- true')).toContain('the bundle is for a container')
   await stack.ok('stop misnamed')
 })

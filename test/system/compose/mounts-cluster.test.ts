@@ -17,8 +17,7 @@ test('a volume takes over an upload from another node, and stays synced after a 
   const asUpload = { dockerHost: first.host, top: { 'x-fnd': { mounts: { './media': 'upload' } } } }
   await stack.deploy(services, asUpload)
   const { id } = await stack.json('fns show shop/web')
-  const filters = { label: [`fnd.io/fn-id=${id}`] }
-  const [own, other] = (await first.docker.listContainers({ filters })).length > 0 ? [1, 2] : [2, 1]
+  const [own, other] = (await first.containersOf(id)).length > 0 ? [1, 2] : [2, 1]
   await stack.ok(`volumes move shop/front ${other}`)
   expect(await stack.sh('web', 'umask 077; printf B > /media/b')).toBe('')
 

@@ -3,11 +3,11 @@
  * without its migration. For a longer run, set `OVERLAP_ROUNDS=50`.
  */
 import { expect, test } from 'bun:test'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import type { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { binary, type Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { Daemon } from '../docker/daemon.ts'
+import { startDaemons, startDockerCluster } from '../docker/cluster.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
 import { binaryOf, lastRelease } from '../upgrade/releases.ts'
 
@@ -59,19 +59,6 @@ function stackOf(name: string, ledger: string): Record<string, string> {
   return { 'compose.yaml': JSON.stringify({ name: 'shop', services: { migrate, web } }) }
 }
 
-async function startCluster(resources: AsyncDisposableStack) {
-  const daemons: Daemon[] = []
-  while (daemons.length < 3) daemons.push(resources.use(await Daemon.start({ bridge: true })))
-  const [daemon] = daemons as [Daemon]
-  await makeServiceImage(daemon.docker, 'httpd', 'box:1', ['CMD ["true"]'], {})
-  const envOf = (at: number) => ({
-    DOCKER_HOST: daemons[at]?.host ?? 'none',
-    FND_NETWORK_POOL_SIZE: '0',
-  })
-  const cluster = resources.use(await LocalCluster.start(3, envOf))
-  return { cluster, daemon }
-}
-
 async function leaderOf(cluster: LocalCluster): Promise<Fnd> {
   await cluster.waitUntilHealthy()
   return cluster.node((await cluster.node(0).api('GET', '/fnd/v1/nodes')).leader_id - 1)
@@ -81,7 +68,10 @@ test(
   `${rounds} rounds of overlapping deploys never start code without its migration`,
   async () => {
     await using resources = new AsyncDisposableStack()
-    const { cluster, daemon } = await startCluster(resources)
+    const daemons = await startDaemons(resources, 3)
+    const [daemon] = daemons
+    await makeServiceImage(daemon.docker, 'httpd', 'box:1', ['CMD ["true"]'])
+    const cluster = await startDockerCluster(resources, daemons)
     const ledger = resources.use(new Ledger())
     const released = await binaryOf(lastRelease)
     const deploy = (name: string, node: Fnd, program = binary) => {

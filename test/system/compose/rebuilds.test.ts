@@ -4,10 +4,11 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { $ } from 'bun'
 import { sourceHashKey } from '../../../src/model/images/stored-image.ts'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import type { Fnd } from '../../e2e/fnd.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { Registry } from '../docker/registry.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { startDockerNode, withoutNetworkPool } from '../docker/shared.ts'
 
 setDefaultTimeout(400_000)
 
@@ -18,14 +19,9 @@ let fnd: Fnd
 beforeAll(async () => {
   runner = resources.use(await Daemon.start())
   registry = resources.use(await Registry.start())
-  const { host } = resources.use(await Daemon.start({ bridge: true }))
-  const env = {
-    DOCKER_HOST: host,
-    FND_NETWORK_POOL_SIZE: '0',
-    FND_DOCKER_AUTH: registry.dockerConfig,
-  }
-  fnd = resources.use(await Fnd.start(env))
-  resources.defer(async () => void (await fnd.stop()))
+  const daemon = resources.use(await Daemon.start({ bridge: true }))
+  const env = { ...withoutNetworkPool, FND_DOCKER_AUTH: registry.dockerConfig }
+  fnd = resources.use(await startDockerNode(daemon, env))
 })
 afterAll(() => resources.disposeAsync())
 

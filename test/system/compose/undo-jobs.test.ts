@@ -2,9 +2,9 @@
 
 import { expect, test } from 'bun:test'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { startDockerNode } from '../docker/shared.ts'
 
 const composeWith = (db: number, web: number): string => `name: shop
 services:
@@ -30,17 +30,15 @@ services:
 volumes: {rows: }`
 
 test('a rollback stops at a failed job, and the restored files fit the older image', async () => {
-  await using resources = new AsyncDisposableStack()
-  const { host, docker } = resources.use(await Daemon.start({ bridge: true }))
+  await using daemon = await Daemon.start({ bridge: true })
   for (const n of [1, 2]) {
     const script = `echo > /data/format${n}; exec httpd -f -p 8080 -h /data`
-    await makeServiceImage(docker, 'httpd', `box:${n}`, [`CMD ["sh", "-c", "${script}"]`])
+    await makeServiceImage(daemon.docker, 'httpd', `box:${n}`, [`CMD ["sh", "-c", "${script}"]`])
   }
-  const fnd = resources.use(await Fnd.start({ DOCKER_HOST: host, FND_NETWORK_POOL_SIZE: '0' }))
-  resources.defer(async () => void (await fnd.stop()))
+  await using fnd = await startDockerNode(daemon)
   using work = new Workspace(fnd, { broken: '' })
   const run = async (line: string, expected = 0): Promise<string> => {
-    const { code, stdout, stderr } = await work.run(line, { env: { DOCKER_HOST: host } })
+    const { code, stdout, stderr } = await work.run(line, { env: { DOCKER_HOST: daemon.host } })
     expect(code, stderr).toBe(expected)
     return stderr + stdout
   }

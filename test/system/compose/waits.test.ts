@@ -1,30 +1,21 @@
 /** What a start waits for, what it says meanwhile, and that no wait blocks the awaited service. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { prepareDockerCluster } from '../docker/cluster.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { sharedDockerNode } from '../docker/shared.ts'
 
 const waitMs = 120_000
 setDefaultTimeout(4 * waitMs)
 
-let daemon: Daemon
-let fnd: Fnd
-const resources = new AsyncDisposableStack()
-
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeServiceImage(daemon.docker, 'httpd', 'box:1', ['CMD ["/serve"]', 'EXPOSE 80 9000'], {
+const { daemon, fnd } = await sharedDockerNode(docker =>
+  makeServiceImage(docker, 'httpd', 'box:1', ['CMD ["/serve"]', 'EXPOSE 80 9000'], {
     '/serve': '#!/bin/sh\necho "page $ROUND" > /www/index.html\nexec httpd -f -p 80 -h /www',
-  })
-  fnd = resources.use(await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  resources.use(daemon)
-})
-
-afterAll(() => resources.disposeAsync())
+  }),
+)
 
 function open(name: string, work = new Workspace(fnd)) {
   return {
@@ -218,17 +209,8 @@ test.concurrent('a deploy says which of the exposed ports it took', async () => 
 test('the client that sets a database up may run on another node', async () => {
   await using nodes = new AsyncDisposableStack()
   const other = nodes.use(await Daemon.start({ bridge: true }))
-  const cluster = nodes.use(
-    await LocalCluster.prepare(3, at => ({
-      DOCKER_HOST: [daemon, other][at]?.host ?? 'none',
-      FND_NETWORK_POOL_SIZE: '0',
-      FND_ELECTION_TIMEOUT: '5s',
-    })),
-  )
-  for (const node of cluster.nodes)
-    nodes.defer(async () => void (node.isRunning && (await node.stop())))
+  const cluster = await prepareDockerCluster(nodes, [daemon, other], { FND_ELECTION_TIMEOUT: '5s' })
   await makeServiceImage(other.docker, 'httpd', 'box:1')
-  await cluster.node(0).start()
   using first = new Workspace(cluster.node(0))
   const unchecked = { db: { command: db.command, volumes } }
   expect(await open('apart', first).deploy(unchecked)).toStartWith('0 ')

@@ -220,14 +220,20 @@ test("one service's rollback does not fail for the earlier failure of another", 
   await stack.ok('stop forum')
 })
 
-test('a job keeps its files during a restart, and an interruption takes them back', async () => {
-  using stack = new SharedFolderStack(fnd, 'wiki')
+/** Deploys the page `one`, and returns while the job of the deploy of `two` runs. */
+async function startSlowJob(stack: SharedFolderStack) {
   await stack.release('one')
   await stack.sh('web', 'touch /data/slow')
   stack.write({ 'site/page': 'two' })
   const deploy = stack.start('deploy compose.yaml', { env: { DOCKER_HOST: 'none' } })
   const hasBegun = async () => (await stack.sh('web', 'cat /data/seen')) === 'two'
   await until(hasBegun, 'the job runs', 120_000)
+  return deploy
+}
+
+test('a job keeps its files during a restart, and an interruption takes them back', async () => {
+  using stack = new SharedFolderStack(fnd, 'wiki')
+  const deploy = await startSlowJob(stack)
   await stack.ok('restart wiki/worker --yes')
   expect(await stack.pages()).toBe('two one two')
   await deploy.interrupt('SIGKILL')
@@ -239,12 +245,7 @@ test('a job keeps its files during a restart, and an interruption takes them bac
 
 test('the former files come back after fnd has crashed during a job', async () => {
   using stack = new SharedFolderStack(fnd, 'crash')
-  await stack.release('one')
-  await stack.sh('web', 'touch /data/slow')
-  stack.write({ 'site/page': 'two' })
-  const deploy = stack.start('deploy compose.yaml', { env: { DOCKER_HOST: 'none' } })
-  const hasBegun = async () => (await stack.sh('web', 'cat /data/seen')) === 'two'
-  await until(hasBegun, 'the job runs', 120_000)
+  const deploy = await startSlowJob(stack)
   await fnd.stop('SIGKILL')
   await deploy.ended
   await fnd.start()

@@ -1,11 +1,11 @@
 /** Services with `any-port` on two nodes, of which the first has a daemon with `userns-remap`. */
 import { expect, test } from 'bun:test'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { prepareDockerCluster } from './cluster.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImage } from './service-images.ts'
+import { startDockerNode } from './shared.ts'
 
 const waitMs = 90_000
 const cgi = (body: string) => `#!/bin/sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\n${body}`
@@ -182,8 +182,7 @@ test('nginx loses no request on its kept connections through redeploys', async (
     '/etc/nginx/nginx.conf': nginxConf,
   })
   await makeServiceImage(daemon.docker, 'node', 'api:1', [], { '/app/server.js': nodeServer })
-  await using fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-  await using _stop = { [Symbol.asyncDispose]: async () => void (await fnd.stop()) }
+  await using fnd = await startDockerNode(daemon)
   using user = new Workspace(fnd)
   const deploy = async (front: string, api: string) => {
     user.write({

@@ -5,12 +5,13 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { $ } from 'bun'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import type { Fnd } from '../../e2e/fnd.ts'
 import { withDocker } from '../hosts/systems.ts'
 import { installDebian } from '../service/debian.ts'
 import { Daemon } from './daemon.ts'
 import { Registry } from './registry.ts'
 import { makeServiceImage } from './service-images.ts'
+import { startDockerNode, withoutNetworkPool } from './shared.ts'
 
 setDefaultTimeout(900_000)
 
@@ -39,14 +40,8 @@ beforeAll(async () => {
     daemons[name] = resources.use(await Daemon.start({ bridge: true, programDir, settings }))
     await makeServiceImage(daemons[name].docker, 'httpd', `${registry.name}/base:1`)
   }
-  fnd = resources.use(
-    await Fnd.start({
-      DOCKER_HOST: daemons.server.host,
-      FND_DOCKER_AUTH: registry.dockerConfig,
-      FND_NETWORK_POOL_SIZE: '0',
-    }),
-  )
-  resources.defer(async () => void (await fnd.stop()))
+  const env = { ...withoutNetworkPool, FND_DOCKER_AUTH: registry.dockerConfig }
+  fnd = resources.use(await startDockerNode(daemons.server, env))
 })
 afterAll(() => resources.disposeAsync())
 

@@ -4,6 +4,7 @@ import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImage, makeServiceImages } from './service-images.ts'
+import { startDockerNode } from './shared.ts'
 
 setDefaultTimeout(180_000)
 
@@ -13,9 +14,7 @@ test("containers do not get the daemon's defaults", async () => {
   const settings = { init: true, 'default-ipc-mode': 'shareable', 'default-shm-size': '1M' }
   await using daemon = await Daemon.start({ bridge: true, settings })
   await makeServiceImages(daemon.docker, ['httpd'])
-  await using fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-  // Containers would outlive a server that is killed.
-  await using _stop = { [Symbol.asyncDispose]: async () => void (await fnd.stop()) }
+  await using fnd = await startDockerNode(daemon)
   using work = new Workspace(fnd, {})
   await work.ok(`${deploy} --volume /data`)
   const containers = await daemon.docker.listContainers()

@@ -6,11 +6,12 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Collector, call, noSignal, specOf } from '../../contract/driver.ts'
-import { type Deployed, Fnd } from '../../e2e/fnd.ts'
+import type { Deployed, Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Daemon, type DaemonOptions } from './daemon.ts'
 import { openDockerDriver } from './docker-driver.ts'
 import { type ImageName, makeImages } from './images.ts'
+import { startDockerNode } from './shared.ts'
 
 const open: AsyncDisposable[] = []
 const dir = mkdtempSync(join(tmpdir(), 'fnd-proxy-'))
@@ -29,15 +30,8 @@ async function daemonWith(options: DaemonOptions, ...more: ImageName[]): Promise
 }
 
 async function fndOn(daemon: Daemon, env: Record<string, string> = {}): Promise<Fnd> {
-  const fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '1', ...env })
-  open.push({
-    [Symbol.asyncDispose]: async () => {
-      // Containers keep the directory busy until they are removed.
-      if (fnd.process.exitCode === null) await fnd.stop()
-      await fnd[Symbol.asyncDispose]()
-    },
-  })
-  await fnd.start()
+  const fnd = await startDockerNode(daemon, { FND_NETWORK_POOL_SIZE: '1', ...env })
+  open.push(fnd)
   return fnd
 }
 

@@ -51,10 +51,6 @@ export interface DaemonOptions {
   readonly settings?: object
   /** Containers outlive the daemon. */
   readonly liveRestore?: boolean
-  /**
-   * Registries (host:port) with plain HTTP or an invalid certificate. Loopback is always allowed.
-   */
-  readonly insecureRegistries?: readonly string[]
 }
 
 /**
@@ -116,7 +112,6 @@ export class Daemon implements AsyncDisposable {
         ? ['--bridge=none']
         : [`--bridge=${bridge.name}`, `--fixed-cidr=${bridge.subnet}`]),
       ...(options.liveRestore === true ? ['--live-restore'] : []),
-      ...(options.insecureRegistries ?? []).flatMap(name => ['--insecure-registry', name]),
       ...(this.tcpHost === undefined ? [] : this.#tlsArguments(this.tcpHost)),
     ]
   }
@@ -140,6 +135,29 @@ export class Daemon implements AsyncDisposable {
   get pid(): number {
     if (this.#process === undefined) throw new Error('the daemon is not running')
     return this.#process.pid
+  }
+
+  /** The sorted ids of the running containers of apps, without the holders of their networks. */
+  async appContainerIds(): Promise<string[]> {
+    const listed = await this.docker.listContainers({ filters: { label: ['fnd.io/fn-id'] } })
+    return listed.map(({ Id }) => Id).sort()
+  }
+
+  containersOf(fnId: string): Promise<Docker.ContainerInfo[]> {
+    return this.docker.listContainers({ filters: { label: [`fnd.io/fn-id=${fnId}`] } })
+  }
+
+  /** Runs a shell in a container, and returns its stdout and stderr. */
+  async shell(container: string, script: string): Promise<string> {
+    const run = await this.docker.getContainer(container).exec({
+      Cmd: ['/bin/sh', '-c', script],
+      AttachStdout: true,
+      AttachStderr: true,
+      Tty: true,
+    })
+    let text = ''
+    for await (const chunk of await run.start({ Tty: true })) text += String(chunk)
+    return text
   }
 
   /** The daemon's own log so far. */

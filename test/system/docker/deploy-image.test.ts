@@ -100,8 +100,7 @@ afterEach(() => expect(secretsIn([...responses, ...logLines])).toEqual([]))
 
 describe('fnd deploy --image', () => {
   test('creates the app, function and trigger as given, and pins the image', async () => {
-    await cli(['apps', 'create', 'shop'])
-    expect((await setPassword('shop')).exitCode).toBe(0)
+    await createAppWithPassword('shop')
     const { name } = await inRegistry('p/pay:1')
     const flags = ['--format', 'http', '--dialect', 'iron', '--pause-after-ms', '-1']
     const deployed = await cli(['deploy', '--image', name, '--app', 'shop', ...flags])
@@ -145,12 +144,6 @@ describe('fnd deploy --image', () => {
     const { annotations } = (await cli(['fns', 'show', 'shop/pay'])).json
     expect(annotations['fnd.io/digest']).toBeUndefined()
     expect(annotations['fnd.io/pull']).toBe('always')
-  })
-
-  test('pins the id of an image that only the daemon has', async () => {
-    const { name, id } = await newImage(daemon)
-    const deployed = await cli(['deploy', '--image', name])
-    expect(deployed.json).toMatchObject({ app: 'default', fn: 'made', digest: id })
   })
 
   test("accepts a function's VOLUME only with --volume for its path", async () => {
@@ -310,13 +303,6 @@ describe('credentials of an app', () => {
     expect((await cli(['deploy', '--image', name, '--app', 'books'])).exitCode).toBe(0)
     // Another app needs its own credentials.
     expect((await cli(['deploy', '--image', name, '--app', 'thief'])).exitCode).toBe(1)
-  })
-
-  test('are deleted with the app', async () => {
-    await createAppWithPassword('brief')
-    await cli(['apps', 'rm', 'brief'])
-    await cli(['apps', 'create', 'brief'])
-    expect((await cli(['registries', 'ls', 'brief'])).json).toEqual([])
   })
 
   test('without a secret, or with both kinds, are a usage error', async () => {

@@ -3,7 +3,7 @@
  * stopped.
  */
 
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'bun:test'
+import { afterEach, describe, expect, test } from 'bun:test'
 import { readdirSync, readFileSync } from 'node:fs'
 import { instanceLabel } from '../../../src/exec/docker/container/container-spec.ts'
 import { cli } from '../../cluster-e2e/local-cluster.ts'
@@ -12,10 +12,9 @@ import { StreamReceiver } from '../../logs/syslog/receiver.ts'
 import { randomFrom } from '../../random.ts'
 import { seed } from '../../seed.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { makeImage, makeImages } from './images.ts'
+import { sharedDaemon } from './shared.ts'
 
-let daemon: Daemon
 const open: Fnd[] = []
 const mib = 2 ** 20
 /** What Fn's CLI sends for unknown timestamps. */
@@ -34,11 +33,10 @@ fdk.handle((input, ctx) => {
   return { method, requestURL, asked: gateway.getHeader('X-Asked'), input, set: ctx.config.SET }
 })`
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, ['fn-static', 'fn-contract'])
+const daemon = await sharedDaemon(async docker => {
+  await makeImages(docker, ['fn-static', 'fn-contract'])
   const changes = [`ENTRYPOINT ${JSON.stringify(['/bin/node', '-e', gatewayFn])}`]
-  await makeImage(daemon.docker, { base: 'node', repo: 'fn-gateway', tag: '1', changes })
+  await makeImage(docker, { base: 'node', repo: 'fn-gateway', tag: '1', changes })
 })
 afterEach(async () => {
   for (const fnd of open.splice(0)) {
@@ -47,7 +45,6 @@ afterEach(async () => {
     await fnd[Symbol.asyncDispose]()
   }
 })
-afterAll(() => daemon[Symbol.asyncDispose]())
 
 async function startFnd(env: Record<string, string> = {}): Promise<Fnd> {
   const fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_SPARE_WORKERS: '0', ...env })
@@ -70,8 +67,6 @@ async function expectNothingLeft(fnd: Fnd): Promise<void> {
 function post(url: string, body = '', headers: Record<string, string> = {}): Promise<Response> {
   return fetch(url, { method: 'POST', body, headers })
 }
-
-/** Runs the command line as a local user would. */
 
 test('root without CAP_SYS_ADMIN runs an FDK image, without a limit on its socket', async () => {
   const fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_SPARE_WORKERS: '0' })

@@ -1,13 +1,14 @@
 /** `fnd enter` and schedules that enter, from the compiled command line to the container. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
 import { bareEnv, runCli, spawnCli } from '../../cli/run-cli.ts'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
-import { Workspace } from '../../deploy/workspace.ts'
-import { binary, Fnd } from '../../e2e/fnd.ts'
+import { sharedWorkspace, Workspace } from '../../deploy/workspace.ts'
+import { binary } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
+import { startDockerCluster } from './cluster.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImages } from './service-images.ts'
+import { sharedDockerNode } from './shared.ts'
 import { countSleepers, sleepersLine, uniqueSeconds } from './sleepers.ts'
 
 const waitMs = 60_000
@@ -30,25 +31,10 @@ functions:
   'plain/a.js': "require('http').createServer((_, res) => res.end()).listen(process.env.PORT)",
 }
 
-const resources = new AsyncDisposableStack()
-let daemon: Daemon
-let fnd: Fnd
-let work: Workspace
+const { daemon, fnd } = await sharedDockerNode(docker => makeServiceImages(docker, ['httpd']))
+const work = sharedWorkspace(fnd, files)
 
-async function startDaemon(owner: AsyncDisposableStack): Promise<Daemon> {
-  const own = owner.use(await Daemon.start({ bridge: true }))
-  await makeServiceImages(own.docker, ['httpd'])
-  return own
-}
-
-beforeAll(async () => {
-  daemon = await startDaemon(resources)
-  fnd = resources.use(await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  resources.defer(async () => void (await fnd.stop()))
-  work = resources.use(new Workspace(fnd, files))
-  await work.ok('deploy')
-})
-afterAll(() => resources.disposeAsync())
+beforeAll(() => work.ok('deploy'))
 
 const enter = (name: string, ...command: string[]) =>
   runCli(['enter', name, '--', ...command], { server: fnd })
@@ -159,8 +145,7 @@ test('a command outlasts snapshots, and ends with its client or its container', 
 
 test('it starts a service that has scaled to zero, and keeps that running', async () => {
   const { id } = await work.json('fns show shop/web')
-  const filters = { label: [`fnd.io/fn-id=${id}`] }
-  const isIdle = async () => (await daemon.docker.listContainers({ filters })).length === 0
+  const isIdle = async () => (await daemon.containersOf(id)).length === 0
   await until(isIdle, 'it has stopped as idle', waitMs)
   expect(await enter('shop/web', `sleep 4; ${fetchPage}`)).toMatchObject({ exitCode: 0 })
   await until(isIdle, 'it stops after the command', waitMs)
@@ -201,14 +186,9 @@ test('after a crash, fnd stops the commands that it had left in a container', as
 
 test('it works through a node without the container, also after a drain', async () => {
   await using own = new AsyncDisposableStack()
-  const hosts = [daemon.host, (await startDaemon(own)).host, 'none']
-  const cluster = own.use(
-    await LocalCluster.start(3, at => ({
-      DOCKER_HOST: hosts[at] ?? '',
-      FND_NETWORK_POOL_SIZE: '0',
-    })),
-  )
-  for (const node of cluster.nodes) own.defer(async () => void (await node.stop()))
+  const second = own.use(await Daemon.start({ bridge: true }))
+  await makeServiceImages(second.docker, ['httpd'])
+  const cluster = await startDockerCluster(own, [daemon, second])
   const server = cluster.node(2)
   const remote = own.use(new Workspace(server, files))
   await remote.ok('deploy', { server: cluster.node(0) })

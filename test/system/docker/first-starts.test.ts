@@ -1,19 +1,17 @@
 /** An image with a volume installs itself once, whether or not the deploy names its mode. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
-import { Daemon } from './daemon.ts'
+import { shared } from '../../shared.ts'
 import { makeServiceImage } from './service-images.ts'
+import { sharedDockerNode } from './shared.ts'
 
-let daemon: Daemon
-let fnd: Fnd
-/** Stands for a database, in which each app can be installed once. */
-let database: Bun.Server<undefined>
 const installs: string[] = []
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  database = Bun.serve({
+const { daemon, fnd } = await sharedDockerNode(makeInstallingImages)
+
+/** Stands for a database, in which each app can be installed once. */
+const database = shared(
+  Bun.serve({
     port: 0,
     hostname: daemon.gateway ?? '',
     fetch({ url }) {
@@ -22,7 +20,10 @@ beforeAll(async () => {
       installs.push(app)
       return new Response('', { status })
     },
-  })
+  }),
+)
+
+async function makeInstallingImages(): Promise<void> {
   const start = `#!/bin/sh
 set -e
 [ -e /data/key ] || { wget -qO- ${database.url}$APP; echo secret > /data/key; echo installed; }
@@ -32,15 +33,7 @@ exec httpd -f -p $PORT -h /data`
     await makeServiceImage(daemon.docker, 'httpd', image, [...changes, 'CMD ["/start"]'], {
       '/start': start,
     })
-  fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-}, 120_000)
-
-afterAll(async () => {
-  await fnd.stop()
-  await fnd[Symbol.asyncDispose]()
-  await database.stop()
-  await daemon.stop()
-}, 120_000)
+}
 
 const deployOf = (app: string, image: string) =>
   `deploy --image ${image} --pull never --app ${app} --name web --volume /data --config APP=${app}`

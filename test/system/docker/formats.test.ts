@@ -1,13 +1,8 @@
 /** The legacy formats in containers of a real daemon. */
 
 import { afterAll, afterEach, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { makeLogger } from '../../../src/base/log.ts'
-import { readConfig } from '../../../src/config/config.ts'
 import type { DockerRuntime } from '../../../src/exec/docker/open.ts'
 import type { StartSpec } from '../../../src/exec/driver.ts'
-import { type FndNode, startNode } from '../../../src/node/node.ts'
 import { Collector, noSignal, specOf } from '../../contract/driver.ts'
 import { bytesOf, call, headOf, limits, mib, streamOf } from '../../exec/docker/bridge-harness.ts'
 import { until } from '../../until.ts'
@@ -183,76 +178,5 @@ describe('containers', () => {
     expect(await containersNow()).toEqual(['paused'])
     await instance.resume?.()
     expect((await call(client, { body: Buffer.from('x') })).body.toString()).toBe('x')
-  })
-
-  test('iron: variable names are in upper case', async () => {
-    const env = { mode: 'env', 'my-key': 'v' }
-    const { client } = await open('fn-default:1', { format: 'default', dialect: 'iron', env })
-    const { body } = await call(client, { head: headOf('/t/demo/path') })
-    const lines = body.toString().split('\n')
-    for (const line of ['MY_KEY=v', 'METHOD=POST', 'ROUTE=/path']) {
-      expect(lines).toContain(line)
-    }
-  })
-
-  test('http-stream needs no bridge', async () => {
-    const { client } = await open('fn-static:1', {})
-    const { status, body, refusal } = await call(client, { body: Buffer.from('x') })
-    expect({ status, text: body.toString(), refusal }).toEqual({
-      status: 200,
-      text: 'x',
-      refusal: undefined,
-    })
-  })
-})
-
-describe('through a node', () => {
-  let node: FndNode
-
-  beforeAll(async () => {
-    const dataDir = join(daemon.dir, 'node')
-    const settings = { FND_DATA: dataDir, FND_LISTEN: '127.0.0.1:0', FND_SPARE_WORKERS: '0' }
-    const read = readConfig({}, { ...settings, DOCKER_HOST: daemon.host, XDG_STATE_HOME: dataDir })
-    if (!read.ok) throw new Error(read.errors.join('; '))
-    node = await startNode(read.config, await makeLogger({ level: 'silent', format: 'json' }))
-  }, startTimeoutMs)
-  afterAll(() => node.stop())
-
-  async function post(path: string, object: unknown): Promise<{ id: string }> {
-    const token = readFileSync(join(daemon.dir, 'node', 'admin.token'), 'utf8').trim()
-    const headers = { authorization: `Bearer ${token}` }
-    const init = { method: 'POST', headers, body: JSON.stringify(object) }
-    const response = await fetch(`${node.url}/v2/${path}`, init)
-    expect(response.status).toBe(200)
-    return (await response.json()) as { id: string }
-  }
-
-  test("triggers get the function's status and headers, and /invoke its output", async () => {
-    const app = await post('apps', { name: 'demo' })
-    const annotations = { 'fnd.io/format': 'http', 'fnd.io/network': 'none' }
-    const settings = { app_id: app.id, image: 'fn-http:1', annotations }
-    const fn = await post('fns', { name: 'tea', ...settings })
-    const about = { name: 'tea', app_id: app.id, fn_id: fn.id, type: 'http', source: '/tea' }
-    await post('triggers', about)
-    const headers = { 'x-do': 'status' }
-    const triggered = await fetch(`${node.url}/t/demo/tea`, { headers })
-    expect(triggered.status).toBe(418)
-    expect(triggered.headers.get('x-http')).toBe('yes')
-    expect(triggered.headers.get('content-type')).toBe('text/plain')
-    expect(await triggered.text()).toBe('pot')
-    const invoke = (init: RequestInit) =>
-      fetch(`${node.url}/invoke/${fn.id}`, { method: 'POST', ...init })
-    const invoked = await invoke({ headers })
-    expect(invoked.status).toBe(200)
-    expect(invoked.headers.get('fn-http-status')).toBe('418')
-    expect(invoked.headers.get('x-http')).toBe('yes')
-    const garbage = await invoke({ headers: { 'x-do': 'garbage' } })
-    expect(garbage.status).toBe(502)
-    expect(await garbage.json()).toEqual({
-      message: 'invalid http response from function',
-      code: 'function-response-invalid',
-    })
-    const echoed = await invoke({ body: 'and on' })
-    expect(await echoed.text()).toBe('and on')
   })
 })

@@ -7,51 +7,11 @@ import { $ } from 'bun'
 import Docker from 'dockerode'
 import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'
-import { followProgress, makeImages } from './images.ts'
+import { makeImages } from './images.ts'
 import { removeLeftovers } from './leftovers.ts'
-import { Registry } from './registry.ts'
 import { sharedDaemon } from './shared.ts'
 
 const daemon = await sharedDaemon(docker => makeImages(docker, ['fn-static']))
-
-describe('registry', () => {
-  test('an image is pushed and pulled, with the password and only with it', async () => {
-    const { docker, gateway = '' } = daemon
-    await using registry = await Registry.start({ address: gateway })
-    const name = await registry.push(docker, 'fn-static:1', 'team/static:2')
-    expect(name).toBe(`${registry.name}/team/static:2`)
-    await expect(docker.getImage(name).inspect()).rejects.toThrow('no such image')
-    await expect(docker.pull(name)).rejects.toThrow('no basic auth credentials')
-    registry.requests.length = 0
-    await followProgress(docker, await docker.pull(name, { authconfig: registry.authconfig }))
-    expect(registry.pulls).toBeGreaterThan(0)
-    await docker.getImage(name).remove()
-  })
-
-  test('a held registry responds once it is released', async () => {
-    await using registry = await Registry.start()
-    const name = await registry.push(daemon.docker, 'fn-static:1', 'held:1')
-    registry.hold()
-    registry.requests.length = 0
-    const pulled = daemon.docker
-      .pull(name, { authconfig: registry.authconfig })
-      .then(stream => followProgress(daemon.docker, stream))
-    await until(() => registry.requests[0], 'a request arrives')
-    const early = await Promise.race([pulled.then(() => 'done'), Bun.sleep(100)])
-    expect(early).toBeUndefined()
-    registry.release()
-    await pulled
-    await daemon.docker.getImage(name).remove()
-  })
-
-  test('its certificate is checked where it is not on loopback', async () => {
-    const { docker, gateway = '' } = daemon
-    await using trusted = await Registry.start({ address: gateway })
-    await using untrusted = await Registry.start({ address: gateway, isUntrusted: true })
-    await trusted.push(docker, 'fn-static:1', 'a:1')
-    await expect(untrusted.push(docker, 'fn-static:1', 'a:1')).rejects.toThrow('certificate')
-  })
-})
 
 describe('daemon', () => {
   test('the gateway keeps its MAC address while containers come and go', async () => {

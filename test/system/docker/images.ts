@@ -111,8 +111,6 @@ const recipes = {
   'fn-oom': { base: 'static', changes: [entrypoint('/fn-static', 'allocate')] },
   /** Becomes ready, then allocates memory without limit in its first call. */
   'fn-oom-call': { base: 'static', changes: [entrypoint('/fn-static', 'allocate-on-call')] },
-  /** Responds like fn-static, but ignores SIGTERM. */
-  'fn-stubborn': { base: 'static', changes: [entrypoint('/fn-static', 'stubborn')] },
 } satisfies Record<string, Recipe>
 
 export type ImageName = keyof typeof recipes

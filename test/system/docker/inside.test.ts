@@ -8,7 +8,6 @@ import type Docker from 'dockerode'
 import { binary } from '../../e2e/fnd.ts'
 import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
-import { runSteps, storyMs } from '../story.ts'
 import { Daemon } from './daemon.ts'
 import { makeImages } from './images.ts'
 
@@ -67,29 +66,21 @@ async function post(path: string, body: object): Promise<{ readonly id: string }
   return (await response.json()) as { id: string }
 }
 
-/** fnd in a container calls its functions through the shared directory. */
-async function callFunction(): Promise<void> {
-  const { id: app_id } = await post('/v2/apps', { name: 'demo' })
-  const { id } = await post('/v2/fns', { name: 'echo', app_id, image: 'fn-static:1' })
-  const response = await fetch(`${url}/invoke/${id}`, { method: 'POST', body: 'hello' })
-  expect({ status: response.status, text: await response.text() }).toEqual({
-    status: 200,
-    text: 'hello',
-  })
-}
-
-/** SIGTERM leaves none of its containers. */
-async function stopServer(): Promise<void> {
-  await outer.kill({ signal: 'SIGTERM' })
-  await outer.wait()
-  const left = await daemon.docker.listContainers({ all: true })
-  expect(left.map(({ Id }) => Id)).toEqual([outer.id])
-}
-
 test(
   'fnd in a container runs a function, and cleans up when it stops',
   async () => {
-    await runSteps([callFunction, stopServer])
+    const { id: app_id } = await post('/v2/apps', { name: 'demo' })
+    const { id } = await post('/v2/fns', { name: 'echo', app_id, image: 'fn-static:1' })
+    const response = await fetch(`${url}/invoke/${id}`, { method: 'POST', body: 'hello' })
+    expect({ status: response.status, text: await response.text() }).toEqual({
+      status: 200,
+      text: 'hello',
+    })
+
+    await outer.kill({ signal: 'SIGTERM' })
+    await outer.wait()
+    const left = await daemon.docker.listContainers({ all: true })
+    expect(left.map(({ Id }) => Id)).toEqual([outer.id])
   },
-  storyMs,
+  setUpMs,
 )

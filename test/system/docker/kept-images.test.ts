@@ -206,14 +206,7 @@ describe('a credential helper', () => {
 })
 
 test('a pull recovers when the daemon dies during it and restarts', async () => {
-  const credential = {
-    host: registry.name,
-    username: registry.username,
-    password: registry.password,
-    identityToken: '',
-    fingerprint: 'right',
-  }
-  await using node = openNode(daemon, { credentials: { one: [credential] } })
+  await using node = openNode(daemon, { credentials: { one: [registry.login] } })
   const { name, id } = await inRegistry()
   registry.requests.length = 0
   registry.delayMs = 200

@@ -10,7 +10,7 @@ import { pack } from 'tar-stream'
 import { Container } from '../../../src/exec/docker/container/container.ts'
 import { ContainerStdio, stdinOf } from '../../../src/exec/docker/stdio/container-stdio.ts'
 import { Collector } from '../../contract/driver.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import type { Fnd } from '../../e2e/fnd.ts'
 import { cli } from '../../tls/clients.ts'
 import { until } from '../../until.ts'
 import { Daemon } from './daemon.ts'
@@ -18,6 +18,7 @@ import { followProgress, makeImages } from './images.ts'
 import { type Node, newImage, openNode, outcomeOf, specOf } from './images-of-apps.ts'
 import { startPodman } from './podman.ts'
 import { Registry } from './registry.ts'
+import { startDockerNode } from './shared.ts'
 
 setDefaultTimeout(120_000)
 
@@ -53,10 +54,9 @@ describe.each([
     daemon = await start()
     // podman's bridge would change the firewall of the machine.
     const network = kind === 'podman' ? { FND_DOCKER_NETWORKS: 'none' } : {}
-    fnd = await Fnd.start({ DOCKER_HOST: daemon.host, ...network })
+    fnd = await startDockerNode(daemon, network)
   })
   afterAll(async () => {
-    await fnd?.stop()
     await fnd?.[Symbol.asyncDispose]()
     await daemon?.stop()
   })
@@ -143,9 +143,7 @@ describe.each([
 
   test('a pinned image is pulled by its digest, only for authorized apps', async () => {
     const name = await registry.push(builder.docker, (await newImage(builder)).name, 'p/pinned:1')
-    const { name: host, username, password } = registry
-    const login = { host, username, password, identityToken: '', fingerprint: 'right' }
-    await using node = openNode(daemon, { credentials: { app: [login] } })
+    await using node = openNode(daemon, { credentials: { app: [registry.login] } })
     const { id, pin: digest } = await node.images.prepare(specOf(name), false)
     await daemon.docker.getImage(id).remove({ force: true })
     expect((await node.images.ensure(specOf(name, { digest }))).id).toBe(id)

@@ -1,6 +1,6 @@
 /** The container lifecycle: normal, failing and hostile containers, and those of a killed fnd. */
 
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'bun:test'
+import { afterEach, beforeEach, describe, expect, test } from 'bun:test'
 import { createHash } from 'node:crypto'
 import {
   chmodSync,
@@ -23,21 +23,17 @@ import type { Driver, StartSpec } from '../../../src/exec/driver.ts'
 import { Collector, call, noSignal, refusal, specOf } from '../../contract/driver.ts'
 import { call as exchanged, limits } from '../../exec/docker/bridge-harness.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { openDockerDriver } from './docker-driver.ts'
 import { makeImage, makeImages } from './images.ts'
+import { sharedDaemon } from './shared.ts'
 
-let daemon: Daemon
 let dataDir = ''
 let output = new Collector()
 const open: AsyncDisposable[] = []
 const bad = ['fn-no-entrypoint', 'fn-no-command', 'fn-exits', 'fn-never', 'fn-oom'] as const
 
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeImages(daemon.docker, [...bad, 'fn-oom-call', 'fn-static', 'fn-contract', 'busybox'])
-  await makeImages(daemon.docker, ['fn-default'])
-})
+const good = ['fn-oom-call', 'fn-static', 'fn-contract', 'busybox', 'fn-default'] as const
+const daemon = await sharedDaemon(docker => makeImages(docker, [...bad, ...good]))
 beforeEach(() => {
   dataDir = mkdtempSync(join(tmpdir(), 'fnd-life-'))
   output = new Collector()
@@ -48,7 +44,6 @@ afterEach(async () => {
   expect(mounts()).toEqual([])
   rmSync(dataDir, { recursive: true })
 })
-afterAll(() => daemon[Symbol.asyncDispose]())
 
 /** The lock keeps two running nodes from sharing a data directory. */
 function dataDirOf(nodeId: string): string {
@@ -342,13 +337,5 @@ async function swapForLinks(container: string, victim: string): Promise<void> {
     ln -s ${victim} lsnr.sock && ln -s ${victim}/file .fnd && ln -s ${victim}/dir dir &&
     ln -s ${victim} deep/deeper/up && ln -s / root && ln -s .. dots &&
     touch deep/locked && chmod 000 deep/locked deep/deeper && echo done`
-  const run = await daemon.docker.getContainer(container).exec({
-    Cmd: ['/bin/sh', '-c', script],
-    AttachStdout: true,
-    AttachStderr: true,
-    Tty: true,
-  })
-  let text = ''
-  for await (const chunk of await run.start({ Tty: true })) text += String(chunk)
-  expect(text.trim()).toBe('done')
+  expect((await daemon.shell(container, script)).trim()).toBe('done')
 }

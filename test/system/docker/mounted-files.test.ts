@@ -57,8 +57,8 @@ test.each([false, true])(
     const onlyContainer = () =>
       until(
         async () => {
-          const all = await daemon.docker.listContainers({ filters: { label: ['fnd.io/fn-id'] } })
-          return all.length === 1 && all[0]?.Id
+          const ids = await daemon.appContainerIds()
+          return ids.length === 1 && ids[0]
         },
         'one container runs',
         60_000,

@@ -1,12 +1,11 @@
 /** When services with `any_port` are ready, and in which order they start and stop. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
+import { expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
-import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { sharedWorkspace } from '../../deploy/workspace.ts'
 import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'
-import { Daemon } from './daemon.ts'
 import { makeServiceImage } from './service-images.ts'
+import { sharedDockerNode } from './shared.ts'
 
 const waitMs = 90_000
 setDefaultTimeout(4 * waitMs)
@@ -24,22 +23,12 @@ touch /tmp/ready
 sleep 9999 & wait`
 const healthy = { health_command: ['cat', '/tmp/ready'], health_interval: 1 }
 
-let daemon: Daemon
-let fnd: Fnd
-let work: Workspace
-const resources = new AsyncDisposableStack()
-
-beforeAll(async () => {
-  daemon = await Daemon.start({ bridge: true })
-  await makeServiceImage(daemon.docker, 'httpd', 'server:1', ['CMD ["/server"]', 'EXPOSE 80'], {
+const { daemon, fnd } = await sharedDockerNode(docker =>
+  makeServiceImage(docker, 'httpd', 'server:1', ['CMD ["/server"]', 'EXPOSE 80'], {
     '/server': server,
-  })
-  fnd = resources.use(await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  resources.use(daemon)
-  work = resources.use(new Workspace(fnd))
-})
-
-afterAll(() => resources.disposeAsync())
+  }),
+)
+const work = sharedWorkspace(fnd)
 
 /** Returns the exit code and the messages. */
 async function deploy(name: string, services: Record<string, object>): Promise<string> {
@@ -276,8 +265,7 @@ test('a health command goes on through a freeze, a stall and an adoption', async
   expect(
     await deploy('checked', { db: { ...healthy, health_retries: 1, volumes: ['/kept'] } }),
   ).toStartWith('0 ')
-  const label = [`fnd.io/fn-id=${(await work.json('fns show checked/db')).id}`]
-  const [found] = await daemon.docker.listContainers({ filters: { label } })
+  const [found] = await daemon.containersOf((await work.json('fns show checked/db')).id)
   const container = daemon.docker.getContainer(found?.Id ?? '')
   // A freeze is short, so it takes many until one meets the start of a check.
   for (let count = 0; count < 60; count++)
@@ -300,8 +288,7 @@ test('a closed port is reported, and its container keeps running', async () => {
   const serve = 'httpd -f -p 80 -h /www'
   const start = `${serve} & ${waitFor('close')}; kill $!; ${waitFor('open')}; ${serve}`
   expect(await deploy('closed', { web: { port: 80, start } })).toStartWith('0 ')
-  const label = [`fnd.io/fn-id=${(await work.json('fns show closed/web')).id}`]
-  const [found] = await daemon.docker.listContainers({ filters: { label } })
+  const [found] = await daemon.containersOf((await work.json('fns show closed/web')).id)
   const container = daemon.docker.getContainer(found?.Id ?? '')
   const create = async (name: string): Promise<unknown> =>
     (await container.exec({ Cmd: ['touch', `/tmp/${name}`] })).start({ Detach: true })

@@ -3,11 +3,12 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { chmodSync } from 'node:fs'
 import { join } from 'node:path'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import type { Fnd } from '../../e2e/fnd.ts'
 import { Daemon } from './daemon.ts'
 import { startPodman } from './podman.ts'
 import { Registry } from './registry.ts'
 import { makeServiceImages } from './service-images.ts'
+import { startDockerNode } from './shared.ts'
 
 let podman: Awaited<ReturnType<typeof startPodman>>
 let daemon: Daemon
@@ -21,21 +22,15 @@ beforeAll(async () => {
   await makeServiceImages(podman.docker, ['httpd'])
   daemon = await Daemon.start({ bridge: true })
   registry = await Registry.start()
-  fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_DOCKER_AUTH: logins() })
+  fnd = await startDockerNode(daemon, { FND_DOCKER_AUTH: registry.dockerConfig })
 })
 
 afterAll(async () => {
-  await fnd?.stop()
   await fnd?.[Symbol.asyncDispose]()
   await registry?.[Symbol.asyncDispose]()
   await daemon?.stop()
   await podman?.stop()
 })
-
-function logins(): string {
-  const auth = btoa(`${registry.username}:${registry.password}`)
-  return JSON.stringify({ auths: { [registry.name]: { auth } } })
-}
 
 /** `afterwards` runs after each command, with the shell function `real`. */
 function workspaceOf(steps: string, afterwards = ''): Workspace {
@@ -43,7 +38,7 @@ function workspaceOf(steps: string, afterwards = ''): Workspace {
     'web/Dockerfile': `FROM like-httpd:1 AS first\n${steps}
 FROM like-httpd:1\nCOPY --from=first /page /page\nCMD ["/bin/cat", "/page"]`,
     'web/func.yaml': 'schema_version: 20180708\nname: web\nformat: default',
-    'auth.json': logins(),
+    'auth.json': registry.dockerConfig,
     'bin/docker': `#!/bin/sh
 export PATH='${process.env.PATH}' REGISTRY_AUTH_FILE=\${0%/*}/../auth.json
 real() { ${podman.command.join(' ')} "$@"; }

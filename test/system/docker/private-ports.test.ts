@@ -1,9 +1,9 @@
 import { expect, test } from 'bun:test'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import { urlOf } from '../../ports/postgres.ts'
 import { Daemon } from './daemon.ts'
 import { makeServiceImages } from './service-images.ts'
+import { startDockerNode } from './shared.ts'
 
 const project = `name: shop
 redis: true
@@ -26,9 +26,7 @@ functions:
 test("an image's private port is reached from the host and from containers", async () => {
   await using daemon = await Daemon.start({ bridge: true })
   await makeServiceImages(daemon.docker, ['postgres'])
-  await using fnd = await Fnd.start({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-  // Containers would outlive a server that is killed.
-  await using _stop = { [Symbol.asyncDispose]: async () => void (await fnd.stop()) }
+  await using fnd = await startDockerNode(daemon)
   using user = new Workspace(fnd, { 'app.yaml': project })
   const db = await user.json(
     'deploy --image like-postgres:1 --pull never --app shop --name db --tcp 5432 ' +

@@ -59,40 +59,35 @@ build_image: tools:1\nrun_image: busybox:1`,
 })
 
 test('--push uploads the image to the registry', async () => {
-  const registry = await Registry.start({ address: daemon.gateway ?? '' })
-  try {
-    const { name, username, password } = registry
-    const auths = { [name]: { auth: btoa(`${username}:${password}`) } }
-    using work = new Workspace(fnd, {
-      '.home/.docker/config.json': JSON.stringify({ auths }),
-      'f/func.yaml': 'name: f',
-      'f/Dockerfile': 'FROM fn-static:1\nLABEL pushed=1',
-    })
-    await work.ok('apps create f')
-    await work.ok(`registries set f ${name} --username ${username} --password-stdin`, {
-      stdin: password,
-    })
-    const { url } = await work.json(`deploy f --registry ${name} --push`, { env })
-    // The container of the trial start still uses the image.
-    await work.ok('stop f/f')
-    await daemon.docker.getImage(`${name}/f:latest`).remove()
-    await work.ok('start f/f')
-    expect(await work.get(url, { method: 'POST', body: 'echo' })).toBe('echo')
+  await using registry = await Registry.start({ address: daemon.gateway ?? '' })
+  const { name, username, password } = registry
+  using work = new Workspace(fnd, {
+    '.home/.docker/config.json': registry.dockerConfig,
+    'f/func.yaml': 'name: f',
+    'f/Dockerfile': 'FROM fn-static:1\nLABEL pushed=1',
+  })
+  await work.ok('apps create f')
+  await work.ok(`registries set f ${name} --username ${username} --password-stdin`, {
+    stdin: password,
+  })
+  const { url } = await work.json(`deploy f --registry ${name} --push`, { env })
+  // The container of the trial start still uses the image.
+  await work.ok('stop f/f')
+  await daemon.docker.getImage(`${name}/f:latest`).remove()
+  await work.ok('start f/f')
+  expect(await work.get(url, { method: 'POST', body: 'echo' })).toBe('echo')
 
-    // The script stands for a second deploy, whose build ends a moment later.
-    const docker = Bun.which('docker')
-    work.write({
-      'f/Dockerfile': 'FROM fn-static:1\nLABEL pushed=2',
-      'bin/docker': `#!/bin/sh
+  // The script stands for a second deploy, whose build ends a moment later.
+  const docker = Bun.which('docker')
+  work.write({
+    'f/Dockerfile': 'FROM fn-static:1\nLABEL pushed=2',
+    'bin/docker': `#!/bin/sh
 ${docker} "$@" || exit
 [ "$1" != build ] || ${docker} tag fn-static:1 ${name}/f:latest`,
-    })
-    chmodSync(join(work.dir, 'bin/docker'), 0o755)
-    const raced = { env: { ...env, PATH: join(work.dir, 'bin') } }
-    expect(await work.fails(`deploy f --registry ${name} --push`, raced)).toContain(
-      `another build took the name ${name}/f:latest`,
-    )
-  } finally {
-    await registry.stop()
-  }
+  })
+  chmodSync(join(work.dir, 'bin/docker'), 0o755)
+  const raced = { env: { ...env, PATH: join(work.dir, 'bin') } }
+  expect(await work.fails(`deploy f --registry ${name} --push`, raced)).toContain(
+    `another build took the name ${name}/f:latest`,
+  )
 })

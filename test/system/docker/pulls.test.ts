@@ -24,15 +24,8 @@ beforeEach(() => {
   registry.requests.length = 0
 })
 
-const validLogin = (): AppCredential => ({
-  host: registry.name,
-  username: registry.username,
-  password: registry.password,
-  identityToken: '',
-  fingerprint: 'right',
-})
 const invalidLogin = (): AppCredential => ({
-  ...validLogin(),
+  ...registry.login,
   password: 'wrong-secret',
   fingerprint: 'wrong',
 })
@@ -203,7 +196,7 @@ test('a pull reports its progress', async () => {
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
   const host = `127.0.0.1:${(server.address() as { port: number }).port}`
-  await using node = openNode(daemon, { credentials: { app: [{ ...validLogin(), host }] } })
+  await using node = openNode(daemon, { credentials: { app: [{ ...registry.login, host }] } })
   const spec = specOf(`${host}/p/big:1`)
   const pull = outcomeOf(node.images.ensure(spec))
   await until(() => (node.images.pulls[0]?.bytesDone ?? 0) > 0)
@@ -219,11 +212,11 @@ describe('credentials', () => {
   test.each([
     ['of FN_DOCKER_AUTH', () => ({ env: auth() })],
     ['of Docker’s own file', () => ({ dockerFile: registry.dockerConfig })],
-    ['of the app', () => ({ credentials: { app: [validLogin()] } })],
+    ['of the app', () => ({ credentials: { app: [registry.login] } })],
     [
       'of the app before those of FN_DOCKER_AUTH',
       () => ({
-        credentials: { app: [validLogin()] },
+        credentials: { app: [registry.login] },
         env: { FN_DOCKER_AUTH: registry.dockerConfig.replace(/"auth":"[^"]*"/, '"auth":"YTpi"') },
       }),
     ],
@@ -261,7 +254,7 @@ describe('credentials', () => {
 
 describe('an image that needed the credentials of one app', () => {
   test('is denied to another app until that app can pull it too', async () => {
-    const grants: Record<string, readonly AppCredential[]> = { one: [validLogin()], other: [] }
+    const grants: Record<string, readonly AppCredential[]> = { one: [registry.login], other: [] }
     await using node = openNode(daemon, { credentials: grants })
     const { name, id } = await privateImage()
     const as = (appId: string, more = {}) =>
@@ -281,7 +274,7 @@ describe('an image that needed the credentials of one app', () => {
     expect(await as('one', { pull: 'never' })).toBe('ok')
     grants.other = [invalidLogin()]
     expect(await as('other')).toMatchObject({ code: 'pull-failed' })
-    grants.other = [{ ...validLogin(), fingerprint: 'other' }]
+    grants.other = [{ ...registry.login, fingerprint: 'other' }]
     registry.requests.length = 0
     expect(await as('other')).toBe('ok')
     expect(await as('other')).toBe('ok')
@@ -292,7 +285,7 @@ describe('an image that needed the credentials of one app', () => {
   })
 
   test('stays private after a restart, even if fnd died before recording it', async () => {
-    const credentials = { one: [validLogin()] }
+    const credentials = { one: [registry.login] }
     const first = openNode(daemon, { credentials })
     const { name } = await privateImage()
     await first.images.ensure(specOf(name, { appId: 'one' }))
@@ -308,7 +301,7 @@ describe('an image that needed the credentials of one app', () => {
       `${node.dataDir}/images.json`,
       JSON.stringify({ version: 1, images: {}, pending }),
     )
-    await using other = openNode(daemon, { credentials: { helper: [validLogin()] } })
+    await using other = openNode(daemon, { credentials: { helper: [registry.login] } })
     await other.images.ensure(specOf(died.name, { appId: 'helper' }))
     await using risen = await node.reopen()
     const pull = 'never'
@@ -319,7 +312,7 @@ describe('an image that needed the credentials of one app', () => {
   })
 
   test('is denied to another app even at the moment it arrives', async () => {
-    await using node = openNode(daemon, { credentials: { one: [validLogin()] } })
+    await using node = openNode(daemon, { credentials: { one: [registry.login] } })
     for (let round = 0; round < 5; round += 1) {
       const { name } = await privateImage()
       let isDone = false
@@ -339,7 +332,7 @@ describe('an image that needed the credentials of one app', () => {
   })
 
   test('an image that the operator loaded is available to all apps', async () => {
-    await using node = openNode(daemon, { credentials: { one: [validLogin()] } })
+    await using node = openNode(daemon, { credentials: { one: [registry.login] } })
     const { name, id } = await newImage(daemon)
     expect((await node.images.ensure(specOf(name, { appId: 'any' }))).id).toBe(id)
     // That holds even if an app pulls the same image later.

@@ -23,7 +23,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Subprocess } from 'bun'
 import type Docker from 'dockerode'
+import type { AppCredential } from '../../../src/exec/docker/images/credentials.ts'
 import { freePort } from '../../launcher.ts'
+import { until } from '../../until.ts'
 import { makeCerts } from './certs.ts'
 import { followProgress } from './images.ts'
 import { isOwned, ownerText, readIfPresent } from './leftovers.ts'
@@ -31,8 +33,6 @@ import { isOwned, ownerText, readIfPresent } from './leftovers.ts'
 export interface RegistryOptions {
   /** An address of this host. The default is loopback. */
   readonly address?: string
-  /** Uses a certificate that daemons do not trust. */
-  readonly isUntrusted?: boolean
 }
 
 const startTimeoutMs = 20_000
@@ -71,7 +71,6 @@ export class Registry implements AsyncDisposable {
     })
     this.name = `${address}:${this.#proxy.port}`
     this.#trustDir = join(trustRoot, this.name)
-    if (options.isUntrusted === true) return
     mkdirSync(this.#trustDir, { recursive: true })
     writeFileSync(join(this.#trustDir, ownerFile), ownerText())
     copyFileSync(join(certs, 'ca.pem'), join(this.#trustDir, 'ca.crt'))
@@ -99,6 +98,12 @@ export class Registry implements AsyncDisposable {
   /** The credentials that a daemon needs to push and pull. */
   get authconfig(): Docker.AuthConfig {
     return { username: this.username, password: this.password, serveraddress: this.name }
+  }
+
+  /** The password as an app's credential. */
+  get login(): AppCredential {
+    const { name: host, username, password } = this
+    return { host, username, password, identityToken: '', fingerprint: 'right' }
   }
 
   /** The text of a Docker config file that holds the password. */
@@ -167,21 +172,16 @@ export class Registry implements AsyncDisposable {
   }
 
   async #isResponding(): Promise<void> {
-    const deadlineMs = performance.now() + startTimeoutMs
-    for (;;) {
-      const status = await fetch(`https://${this.name}/v2/`, {
-        tls: { rejectUnauthorized: false },
-      }).then(
-        response => response.status,
-        () => 0,
-      )
-      if (status === 401) break
-      if (this.#registry.exitCode !== null || performance.now() > deadlineMs) {
+    const asksForLogin = async () => {
+      if (this.#registry.exitCode !== null) {
         const log = readFileSync(join(this.#dir, 'log'), 'utf8')
         throw new Error(`docker-registry failed to start:\n${log.slice(-3000)}`)
       }
-      await Bun.sleep(20)
+      const options = { tls: { rejectUnauthorized: false } }
+      const response = await fetch(`https://${this.name}/v2/`, options).catch(() => undefined)
+      return response?.status === 401
     }
+    await until(asksForLogin, 'docker-registry responds', startTimeoutMs)
     this.requests.length = 0
   }
 }

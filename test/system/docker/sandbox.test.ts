@@ -44,21 +44,6 @@ async function startContainer(
   return { instance, about }
 }
 
-/** Runs a shell in the container, and returns its stdout and stderr. */
-async function shell(about: Docker.ContainerInspectInfo, script: string): Promise<string> {
-  const container = daemon.docker.getContainer(about.Id)
-  const run = await container.exec({
-    Cmd: ['/bin/sh', '-c', script],
-    AttachStdout: true,
-    AttachStderr: true,
-    Tty: true,
-  })
-  const stream = await run.start({ Tty: true })
-  let text = ''
-  for await (const chunk of stream) text += String(chunk)
-  return text
-}
-
 const limitOf = ({ HostConfig }: Docker.ContainerInspectInfo, name: string) =>
   HostConfig.Ulimits?.find(limit => limit.Name === name)
 
@@ -185,7 +170,7 @@ test('a container has no root and no capabilities, and limited disk and processe
   const { instance, about } = await startContainer(parts, 'fn-contract:1', { memoryMb: 128 })
   expect(isTmpBounded()).toBe(true)
 
-  const status = await shell(about, 'id -u; id -g; cat /proc/self/status')
+  const status = await daemon.shell(about.Id, 'id -u; id -g; cat /proc/self/status')
   expect(status).toMatch(/^1000\s+1000\s/)
   for (const set of ['CapEff', 'CapPrm', 'CapBnd', 'CapInh']) {
     expect(status).toMatch(new RegExp(`${set}:\\s+0{16}\\s`))
@@ -193,23 +178,29 @@ test('a container has no root and no capabilities, and limited disk and processe
   expect(status).toMatch(/NoNewPrivs:\s+1\s/)
 
   for (const path of ['/new', '/bin/new', '/etc/passwd', '/fn/new']) {
-    expect(await shell(about, `echo x >>${path}`)).toMatch(
+    expect(await daemon.shell(about.Id, `echo x >>${path}`)).toMatch(
       /Read-only file system|Permission denied/,
     )
   }
   const fill = (path: string) =>
-    shell(about, `dd if=/dev/zero of=${path} bs=65536 count=200; wc -c <${path}; rm ${path}`)
+    daemon.shell(
+      about.Id,
+      `dd if=/dev/zero of=${path} bs=65536 count=200; wc -c <${path}; rm ${path}`,
+    )
   const full = await fill('/tmp/full')
   expect(full).toContain('No space left on device')
   expect(full).toContain(String(tmp))
   const iofs = await fill('/tmp/iofs/full')
   expect(iofs).toContain('No space left on device')
   expect(Number(/(\d{4,})\s*$/.exec(iofs)?.[1])).toBeLessThanOrEqual(2 ** 20)
-  const links = await shell(about, 'for i in $(seq 100); do touch /tmp/iofs/$i || break; done')
+  const links = await daemon.shell(
+    about.Id,
+    'for i in $(seq 100); do touch /tmp/iofs/$i || break; done',
+  )
   expect(links).toContain('No space left on device')
-  await shell(about, 'cd /tmp/iofs && for i in $(seq 100); do rm -f $i; done')
+  await daemon.shell(about.Id, 'cd /tmp/iofs && for i in $(seq 100); do rm -f $i; done')
 
-  const forks = await shell(about, 'for i in $(seq 60); do sleep 30 & done; echo all')
+  const forks = await daemon.shell(about.Id, 'for i in $(seq 60); do sleep 30 & done; echo all')
   expect(forks).toContain("can't fork")
   const response = await call(instance, {}, { body: 'still here' })
   expect(await response.text()).toBe('still here')
@@ -218,9 +209,9 @@ test('a container has no root and no capabilities, and limited disk and processe
 test('the root is read-only also for root', async () => {
   const parts = await driverWith({ FN_DISABLE_UNPRIVILEGED_CONTAINERS: 'true' })
   const { about } = await startContainer(parts, 'fn-contract:1', { memoryMb: 128 })
-  expect(await shell(about, 'id -u')).toMatch(/^0\s/)
+  expect(await daemon.shell(about.Id, 'id -u')).toMatch(/^0\s/)
   for (const path of ['/new', '/bin/new', '/etc/passwd']) {
-    expect(await shell(about, `echo x >>${path}`)).toContain('Read-only file system')
+    expect(await daemon.shell(about.Id, `echo x >>${path}`)).toContain('Read-only file system')
   }
 })
 
@@ -232,7 +223,8 @@ describe('networks', () => {
   test('each instance has its own network, pooled or not', async () => {
     const parts = await driverWith({ FND_NETWORK_POOL_SIZE: '2' })
     await parts.driver.prepare(specOf('fn-static:1'))
-    await waitForHolders(2)
+    const holders = () => daemon.docker.listContainers({ filters: { name: ['fnd-net-'] } })
+    await until(async () => (await holders()).length >= 2, 'pooled networks are created', 30_000)
     const all = await Promise.all(Array.from({ length: 4 }, () => startContainer(parts)))
     const modes = all.map(({ about }) => about.HostConfig.NetworkMode ?? '')
     expect(modes.filter(mode => mode.startsWith('container:')).length).toBeGreaterThanOrEqual(2)
@@ -250,9 +242,9 @@ describe('networks', () => {
       memoryMb: 128,
     })
     expect(about.HostConfig.NetworkMode).toBe('none')
-    const links = await shell(about, 'ip link')
+    const links = await daemon.shell(about.Id, 'ip link')
     expect(links.match(/^\d+: \S+/gm)).toEqual(['1: lo:'])
-    expect(await shell(about, 'ip addr')).not.toContain('inet 10.')
+    expect(await daemon.shell(about.Id, 'ip addr')).not.toContain('inet 10.')
   })
 
   test('FN_DOCKER_NETWORKS: the least used network is chosen', async () => {
@@ -277,14 +269,3 @@ describe('networks', () => {
     expect(await daemon.docker.listContainers({ all: true })).toEqual([])
   })
 })
-
-/** Waits until that many pooled networks exist. */
-async function waitForHolders(wanted: number): Promise<void> {
-  const deadlineMs = performance.now() + 30_000
-  for (;;) {
-    const running = await daemon.docker.listContainers({ filters: { name: ['fnd-net-'] } })
-    if (running.length >= wanted) return
-    if (performance.now() > deadlineMs) throw new Error('timed out waiting for pooled networks')
-    await Bun.sleep(20)
-  }
-}

@@ -45,9 +45,7 @@ test("the image's files and owners fill a volume, and survive a move and a resto
   await cluster.waitUntilHealthy()
   await work.ok('volumes move shop/web 2')
   await serves('soft', 'changed')
-  expect(await second.docker.listContainers({ filters: { label: ['fnd.io/fn-id'] } })).toHaveLength(
-    1,
-  )
+  expect(await second.appContainerIds()).toHaveLength(1)
   expect(await work.get('/t/shop/web/owners')).toBe(owners)
 
   await work.ok(`volumes restore shop/web ${number} --yes`)

@@ -25,14 +25,12 @@ const prints = (line: string, text: string) =>
   eventually(async () => (await work.run(line)).stdout.includes(text), `${line} prints ${text}`)
 const serves = (url: string, text: string) =>
   eventually(async () => (await work.get(url)) === text, `${url} serves ${text}`)
-const containersOf = (fnId: string) =>
-  daemon.docker.listContainers({ filters: { label: [`fnd.io/fn-id=${fnId}`] } })
 
 test('nginx is detected, drops root, logs through links and gets its STOPSIGNAL', async () => {
   const { fn_id } = await work.json(deployLine('proxy', 'like-nginx:1'))
   expect(await work.get('/t/proxy/web/index.html')).toBe('hello from nginx')
   await prints('logs proxy/web', 'GET /index.html')
-  const [running] = await containersOf(fn_id)
+  const [running] = await daemon.containersOf(fn_id)
   const { HostConfig, Mounts } = await daemon.docker.getContainer(running?.Id ?? '').inspect()
   expect(HostConfig).toMatchObject({ Privileged: false, CapDrop: ['ALL'], Memory: 512 * 2 ** 20 })
   expect([...Mounts, ...Object.keys(HostConfig.PortBindings ?? {})]).toEqual([])
@@ -138,7 +136,7 @@ test('written files are reported, taken over by a volume, and survive crashes', 
   await fnd.stop('SIGKILL')
   await fnd.start()
   await serves(file, 'two')
-  expect(await containersOf(fn_id)).toHaveLength(1)
+  expect(await daemon.containersOf(fn_id)).toHaveLength(1)
   await daemon.kill()
   expect(await work.get(file, { method: 'PUT', body: 'three' })).toBe('')
   await daemon.start()

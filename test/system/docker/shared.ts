@@ -1,7 +1,7 @@
-/** A daemon with a bridge, and a node that uses it, for all tests of a file. */
+/** A daemon with a bridge, and a node that uses it, for one test or for all of a file. */
 import { afterAll, beforeAll } from 'bun:test'
 import type Docker from 'dockerode'
-import { Fnd } from '../../e2e/fnd.ts'
+import { binary, Fnd } from '../../e2e/fnd.ts'
 import type { Variables } from '../../launcher.ts'
 import { Daemon } from './daemon.ts'
 
@@ -13,6 +13,24 @@ const hookTimeoutMs = 600_000
 /** Saves the containers that hold spare networks. */
 export const withoutNetworkPool: Variables = { FND_NETWORK_POOL_SIZE: '0' }
 
+/** It stops in order, because containers outlive a killed node and keep its directory in use. */
+class DockerNode extends Fnd {
+  override async [Symbol.asyncDispose](): Promise<void> {
+    await this.stop()
+    await super[Symbol.asyncDispose]()
+  }
+}
+
+export async function startDockerNode(
+  { host }: Pick<Daemon, 'host'>,
+  env = withoutNetworkPool,
+  program = binary,
+): Promise<Fnd> {
+  const fnd = new DockerNode({ DOCKER_HOST: host, ...env })
+  await fnd.start(program)
+  return fnd
+}
+
 export async function sharedDaemon(makeImages?: MakeImages): Promise<Daemon> {
   const daemon = await Daemon.start({ bridge: true })
   beforeAll(async () => void (await makeImages?.(daemon.docker)), hookTimeoutMs)
@@ -22,7 +40,7 @@ export async function sharedDaemon(makeImages?: MakeImages): Promise<Daemon> {
 
 export async function sharedDockerNode(makeImages?: MakeImages, env = withoutNetworkPool) {
   const daemon = await Daemon.start({ bridge: true })
-  const fnd = new Fnd({ DOCKER_HOST: daemon.host, ...env })
+  const fnd = new DockerNode({ DOCKER_HOST: daemon.host, ...env })
   beforeAll(async () => {
     await makeImages?.(daemon.docker)
     await fnd.start()
@@ -30,8 +48,6 @@ export async function sharedDockerNode(makeImages?: MakeImages, env = withoutNet
   afterAll(async () => {
     await using _daemon = daemon
     await using _fnd = fnd
-    // Containers outlive a node that is killed, and would keep its directory in use.
-    await fnd.stop()
   }, hookTimeoutMs)
   return { daemon, fnd }
 }

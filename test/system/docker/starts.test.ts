@@ -24,14 +24,10 @@ const logs = (app: string, text: string) =>
   until(async () => (await work.ok(`logs ${app}/web`)).includes(text), text, 60_000)
 
 async function runIn(fnId: string, line: string): Promise<void> {
-  await until(async () => (await containersOf(fnId)).length === 1, 'a container', 60_000)
-  const [running] = await containersOf(fnId)
+  await until(async () => (await daemon.containersOf(fnId)).length === 1, 'a container', 60_000)
+  const [running] = await daemon.containersOf(fnId)
   const container = daemon.docker.getContainer(running?.Id ?? '')
   await (await container.exec({ Cmd: ['/bin/sh', '-c', line] })).start({ Detach: true })
-}
-
-function containersOf(fnId: string) {
-  return daemon.docker.listContainers({ filters: { label: [`fnd.io/fn-id=${fnId}`] } })
 }
 
 test.each([

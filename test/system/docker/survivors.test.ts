@@ -67,16 +67,14 @@ beforeAll(async () => {
 beforeEach(async () => {
   await history()
   expect(await work.get('/t/shop/web/history')).toStartWith('started')
-  await until(async () => (await containers()).length === 3, 'all containers run', waitMs)
+  await until(
+    async () => (await daemon.appContainerIds()).length === 3,
+    'all containers run',
+    waitMs,
+  )
 })
 
 afterAll(() => resources.disposeAsync())
-
-/** The running containers of apps, without the holders of their networks. */
-async function containers(on = daemon) {
-  const listed = await on.docker.listContainers({ filters: { label: ['fnd.io/fn-id'] } })
-  return listed.map(({ Id }) => Id).sort()
-}
 
 async function database() {
   const [found] = await daemon.docker.listContainers({ filters: { volume: ['/data'] } })
@@ -96,7 +94,7 @@ async function upgrade(node: Fnd): Promise<void> {
 const logOf = (name: string) => work.ok(`logs shop/${name} --lines 100000`)
 
 async function expectAllAdoptedAfter(stop: () => Promise<unknown>): Promise<void> {
-  const [before, earlier] = [await containers(), await history()]
+  const [before, earlier] = [await daemon.appContainerIds(), await history()]
   expect(before).toHaveLength(3)
   const adoptions = async () => (await logOf('web')).match(/has kept running/g)?.length ?? 0
   const adoptedBefore = await adoptions()
@@ -111,7 +109,7 @@ async function expectAllAdoptedAfter(stop: () => Promise<unknown>): Promise<void
     (await logOf('web')).match(/reached \d+/g)?.some(line => line >= later)
   await until(reaches, 'the worker reaches the private port again', waitMs)
   expect(await work.get('/t/shop/web/history')).toMatch(/^started on \S+\n$/)
-  expect(await containers()).toEqual(before)
+  expect(await daemon.appContainerIds()).toEqual(before)
 }
 
 test('a container with state has the limits of a database', async () => {
@@ -168,11 +166,11 @@ test('a start that fails leaves the containers to the next one', async () => {
 })
 
 test('after a change of the settings, a container stops before its successor starts', async () => {
-  const [before, earlier] = [await containers(), await history()]
+  const [before, earlier] = [await daemon.appContainerIds(), await history()]
   await upgrade(fnd)
   await fnd.start('env', ['FND_MAX_PIDS=77', binary])
   expect(await history()).toBe(`${earlier}stopped\n${started}`)
-  const areGone = async () => !(await containers()).some(id => before.includes(id))
+  const areGone = async () => !(await daemon.appContainerIds()).some(id => before.includes(id))
   await until(areGone, 'the old containers are gone', waitMs)
   // The other tests restart it with the default settings.
   await fnd.stop()
@@ -229,12 +227,12 @@ test('in a cluster, a container is adopted unless its service has changed meanwh
   const { id } = await other.json('fns show a/db')
   await cluster.node(1).api('POST', `/fnd/v1/fns/${id}/stop`)
   await home.start()
-  await until(async () => (await containers(own)).length === 0, 'it stops', waitMs)
+  await until(async () => (await own.appContainerIds()).length === 0, 'it stops', waitMs)
   await other.ok('start a/db')
   expect(await history(url)).toBe(`${started}stopped\n${started}`)
 
   // Another node would take over such a volume, so its container must not run without fnd.
   await other.ok('fns update a/db --volume-failover')
   await upgrade(home)
-  expect(await containers(own)).toEqual([])
+  expect(await own.appContainerIds()).toEqual([])
 })

@@ -97,6 +97,30 @@ test("Fn, http: the function's status, and the route's limits on its container",
   })
 })
 
+test("http: triggers get the function's status and headers, and /invoke its output", async () => {
+  const settings = { format: 'http', network: 'none' }
+  const { url, invokeUrl } = await fnd.create('tea', 'fn-http:1', { settings })
+  const headers = { 'x-do': 'status' }
+  const triggered = await fetch(url, { headers })
+  expect(triggered.status).toBe(418)
+  expect(triggered.headers.get('x-http')).toBe('yes')
+  expect(triggered.headers.get('content-type')).toBe('text/plain')
+  expect(await triggered.text()).toBe('pot')
+  const invoke = (init: RequestInit) => fetch(invokeUrl, { method: 'POST', ...init })
+  const invoked = await invoke({ headers })
+  expect(invoked.status).toBe(200)
+  expect(invoked.headers.get('fn-http-status')).toBe('418')
+  expect(invoked.headers.get('x-http')).toBe('yes')
+  const garbage = await invoke({ headers: { 'x-do': 'garbage' } })
+  expect(garbage.status).toBe(502)
+  expect(await garbage.json()).toEqual({
+    message: 'invalid http response from function',
+    code: 'function-response-invalid',
+  })
+  const echoed = await invoke({ body: 'and on' })
+  expect(await echoed.text()).toBe('and on')
+})
+
 test('Fn, default and json', async () => {
   for (const format of ['default', 'json']) {
     await create('fn', { path: `/${format}`, image: `fn-${format}:1`, format })

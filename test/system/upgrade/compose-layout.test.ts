@@ -1,19 +1,17 @@
 /** 0.8.0 created no subfolders of an unsynced mount, and ignored the modes of secrets. */
 
 import { expect, test } from 'bun:test'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { MountingStack, makeShellImage, shellService } from '../compose/mounting-stack.ts'
 import { Daemon } from '../docker/daemon.ts'
+import { startDockerNode, withoutNetworkPool } from '../docker/shared.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
 test('the upgrade restarts nothing, and the next deploy applies the file', async () => {
   const released = await binaryOf(releaseOf('d661c39'))
   await using daemon = await Daemon.start({ bridge: true })
   await makeShellImage(daemon.docker)
-  await using fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-  await fnd.start(released)
-  await using _ = { [Symbol.asyncDispose]: async () => void (await fnd.stop()) }
+  await using fnd = await startDockerNode(daemon, withoutNetworkPool, released)
   using stack = new MountingStack(fnd, 'shop', {
     'dumps/daily/.gitkeep': '',
     'conf/a': '',

@@ -3,11 +3,11 @@
 import { expect, test } from 'bun:test'
 import { chmodSync } from 'node:fs'
 import { join } from 'node:path'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { MountingStack, makeShellImage, shellService } from '../compose/mounting-stack.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImages } from '../docker/service-images.ts'
+import { startDockerNode, withoutNetworkPool } from '../docker/shared.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
 test('an upgrade restarts nothing of a stack, and its next deploy loses no file', async () => {
@@ -15,9 +15,7 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
   await using daemon = await Daemon.start({ bridge: true })
   await makeShellImage(daemon.docker)
   await makeServiceImages(daemon.docker, ['postgres'])
-  await using fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-  await fnd.start(released)
-  await using _ = { [Symbol.asyncDispose]: async () => void (await fnd.stop()) }
+  await using fnd = await startDockerNode(daemon, withoutNetworkPool, released)
   using stack = new MountingStack(fnd, 'shop', { 'public/system/a': '1', 'site.conf': '1' })
   stack.write({ 'db.key': '' })
   chmodSync(join(stack.dir, 'db.key'), 0o600)
@@ -33,11 +31,8 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
     worker: shellService([folder], { user: 'node' }),
     apart: shellService(['./site.conf:/site.conf', '/own']),
   }
-  const filters = { label: ['fnd.io/fn-id'] }
-  const containers = async () =>
-    (await daemon.docker.listContainers({ filters })).map(one => one.Id).sort()
   await stack.deploy(services, { client: released })
-  const all = await containers()
+  const all = await daemon.appContainerIds()
   expect(all).toHaveLength(4)
   await stack.sh('web', 'printf B > /system/b; printf W > /site.conf')
   await stack.sh('worker', 'printf C > /system/c')
@@ -50,7 +45,7 @@ test('an upgrade restarts nothing of a stack, and its next deploy loses no file'
       /has kept running/.test((await stack.run(`logs shop/${name}`)).stdout)
     await until(isAdopted, `${name} is adopted`, 90_000)
   }
-  expect(await containers()).toEqual(all)
+  expect(await daemon.appContainerIds()).toEqual(all)
 
   stack.write({ 'public/system/a': '2' })
   const next = await stack.deploy(services)

@@ -1,10 +1,10 @@
 /** Releases gave names addresses in other ranges, which a running program may have cached. */
 import { expect, test } from 'bun:test'
 import { announceUpgrade } from '../../../src/config/upgrade.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { MountingStack, makeShellImage, shellService } from '../compose/mounting-stack.ts'
 import { Daemon } from '../docker/daemon.ts'
+import { startDockerNode, withoutNetworkPool } from '../docker/shared.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
 const waitMs = 60_000
@@ -18,8 +18,7 @@ test.each([
     const released = await binaryOf(releaseOf(commit))
     await using daemon = await Daemon.start({ bridge: true })
     await makeShellImage(daemon.docker)
-    await using fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-    await fnd.start(released)
+    await using fnd = await startDockerNode(daemon, withoutNetworkPool, released)
     using stack = new MountingStack(fnd, 'shop')
     const services = {
       web: shellService([]),
@@ -60,7 +59,6 @@ test.each([
     await expectDirect('db:5432')
     await expectDirect(before[1])
     expect(await stack.sh('db', 'wget -qO- http://web:8080/')).toBe('hello from httpd')
-    await fnd.stop()
   },
   600_000,
 )

@@ -1,10 +1,10 @@
 /** Under 0.9.0, a port in both `port` and `tcp` refuses visitors unless it has a marker. */
 import { expect, test } from 'bun:test'
 import { Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Daemon } from '../docker/daemon.ts'
 import { makeServiceImage } from '../docker/service-images.ts'
+import { startDockerNode, withoutNetworkPool } from '../docker/shared.ts'
 import { binaryOf, lastRelease } from './releases.ts'
 
 test('neither the upgrade nor a restore by either client publishes a closed service', async () => {
@@ -13,9 +13,7 @@ test('neither the upgrade nor a restore by either client publishes a closed serv
   await makeServiceImage(daemon.docker, 'httpd', 'server:1', ['CMD ["/server"]'], {
     '/server': '#!/bin/sh\necho page > /www/index.html\nexec httpd -f -p 80 -h /www',
   })
-  await using fnd = new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' })
-  await fnd.start(released)
-  await using _ = { [Symbol.asyncDispose]: async () => void (await fnd.stop()) }
+  await using fnd = await startDockerNode(daemon, withoutNetworkPool, released)
   const common = { image: 'server:1', pull: 'never', port: 80, tcp: [80], stop_timeout: 1 }
   const services = { open: { ...common, path: '/open' }, closed: { ...common, path: '/closed' } }
   using user = new Workspace(fnd, { 'app.yaml': JSON.stringify({ name: 'shop', services }) })
@@ -27,11 +25,8 @@ test('neither the upgrade nor a restore by either client publishes a closed serv
   await user.ok('restart shop/closed')
   await user.ok('backup old.backup')
   expect(await pagesOf('shop')).toEqual(['page', '404'])
-  const filters = { label: ['fnd.io/fn-id'] }
-  const containers = async () =>
-    (await daemon.docker.listContainers({ filters })).map(one => one.Id).sort()
-  await until(async () => (await containers()).length === 2)
-  const before = await containers()
+  await until(async () => (await daemon.appContainerIds()).length === 2)
+  const before = await daemon.appContainerIds()
 
   await fnd.stop('SIGKILL')
   await fnd.start()
@@ -41,7 +36,7 @@ test('neither the upgrade nor a restore by either client publishes a closed serv
   expect(await pagesOf('shop')).toEqual(['page', '404'])
   await user.ok('fns update shop/closed --annotation fnd.io/tcp-only=false')
   expect(await pagesOf('shop')).toEqual(['page', 'page'])
-  expect(await containers()).toEqual(before)
+  expect(await daemon.appContainerIds()).toEqual(before)
 
   await user.ok('restore old.backup --app shop --as copy')
   await user.ok('start copy')

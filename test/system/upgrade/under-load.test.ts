@@ -7,7 +7,7 @@ import { Workspace } from '../../deploy/workspace.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { detach } from '../../e2e/queued.ts'
 import { until } from '../../until.ts'
-import { Daemon } from '../docker/daemon.ts'
+import { startDaemons } from '../docker/cluster.ts'
 import { makeServiceImages } from '../docker/service-images.ts'
 import { binaryOf, lastRelease } from './releases.ts'
 
@@ -127,8 +127,7 @@ class Load implements AsyncDisposable {
 test('the database keeps running, no row is lost, and no call is queued twice', async () => {
   const released = await binaryOf(lastRelease)
   await using resources = new AsyncDisposableStack()
-  const daemons: Daemon[] = []
-  while (daemons.length < 3) daemons.push(resources.use(await Daemon.start({ bridge: true })))
+  const daemons = await startDaemons(resources, 3)
   for (const { docker } of daemons) await makeServiceImages(docker, ['postgres'])
   const envOf = (at: number) => ({
     DOCKER_HOST: daemons[at]?.host ?? 'none',

@@ -3,11 +3,10 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { Fnd } from '../../e2e/fnd.ts'
-import { until } from '../../until.ts'
 import { MountingStack, makeShellImage, shellService } from '../compose/mounting-stack.ts'
 import { SharedFolderStack } from '../compose/shared-folder.ts'
 import { Daemon } from '../docker/daemon.ts'
+import { startDockerNode, withoutNetworkPool } from '../docker/shared.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
 setDefaultTimeout(600_000)
@@ -23,9 +22,7 @@ beforeAll(async () => {
   const released = await binaryOf(releaseOf('d661c39'))
   const daemon = resources.use(await Daemon.start({ bridge: true }))
   await makeShellImage(daemon.docker)
-  const fnd = resources.use(new Fnd({ DOCKER_HOST: daemon.host, FND_NETWORK_POOL_SIZE: '0' }))
-  await fnd.start(released)
-  resources.defer(async () => void (await fnd.stop()))
+  const fnd = resources.use(await startDockerNode(daemon, withoutNetworkPool, released))
   const client = released
   failed = resources.use(new SharedFolderStack(fnd, 'failed'))
   repeated = resources.use(new SharedFolderStack(fnd, 'repeated'))
@@ -44,9 +41,6 @@ beforeAll(async () => {
 
   await fnd.stop('SIGKILL')
   await fnd.start()
-  const isUpgraded = async () =>
-    (await fnd.api('GET', '/fnd/v1/status')).cluster.command_version >= 12
-  await until(isUpgraded, 'the cluster has the new command version', 60_000)
 })
 afterAll(() => resources.disposeAsync())
 
