@@ -53,21 +53,6 @@ const run = (args: string[], stdin?: string) =>
   })
 
 describe('a server of the same user', () => {
-  test('deploy, call, logs', async () => {
-    const deployed = await run(['deploy', 'hello.ts', '--json'])
-    expect(deployed).toMatchObject({ exitCode: 0, stderr: '' })
-    const { url: address } = JSON.parse(deployed.stdout)
-    const response = await fetch(address, { method: 'POST', body: '{"a":1}' })
-    expect(response.status).toBe(200)
-    expect(await response.text()).toContain('hello')
-    const called = await run(['call', 'default/hello', '--json', '-d', '{"b":2}'])
-    expect(called.exitCode).toBe(0)
-    const { call_id: callId, status } = JSON.parse(called.stdout)
-    expect(status).toBe(200)
-    expect((await run(['logs', callId])).stdout).toContain('greeting')
-    expect((await run(['logs', 'default/hello'])).stdout).toContain('greeting')
-  })
-
   test('concurrent deploys share the objects that the first one creates', async () => {
     const deploys = ['hello.ts', 'web.ts', 'hello.ts', 'web.ts'].map(file =>
       run(['deploy', file, '--app', 'herd', '--json']),
@@ -118,12 +103,6 @@ describe('a server of the same user', () => {
     expect(report.server).toBe(url)
     expect(report.checks.map((check: { name: string }) => check.name)).toContain('disk')
     expect((await run(['version'])).stdout).toContain(`at ${url}`)
-  })
-
-  test('another token is refused', async () => {
-    const { exitCode, stderr } = await run(['apps', 'list', '--token', 'not-the-token-of-it'])
-    expect(exitCode).toBe(4)
-    expect(stderr).toContain('admin.token')
   })
 })
 

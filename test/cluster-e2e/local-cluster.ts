@@ -11,6 +11,14 @@ export function cli(node: Fnd, ...args: string[]) {
   return node.runBeside([node.client, ...args, '--url', node.url, '--token', node.token])
 }
 
+export function leaderOf(nodes: readonly Fnd[]): Promise<Fnd> {
+  return until(async () => {
+    const statuses = await Promise.all(nodes.map(node => node.api('GET', '/fnd/v1/status')))
+    const leaders = nodes.filter((_, at) => statuses[at].role === 'leader')
+    return leaders.length === 1 && leaders[0]
+  }, 'one node leads')
+}
+
 /** The same for all nodes, or by a node's position. */
 type NodeVariables = Variables | ((at: number) => Variables)
 

@@ -16,7 +16,7 @@ import {
 import { connect, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { FunctionContent } from '../../src/bundler/bundle.ts'
+import type { BundleContent, FunctionContent } from '../../src/bundler/bundle.ts'
 import { packBundle } from '../../src/bundler/pack.ts'
 import { allPids, killAll, pidsWithEnv } from '../../src/exec/process/proc.ts'
 import { checkedFetch, type Release } from '../api/responses.ts'
@@ -152,7 +152,7 @@ export class Fnd extends Launcher implements AsyncDisposable {
   }
 
   /** Uploads a bundle and returns its image name. */
-  async upload(code: Code | FunctionContent): Promise<string> {
+  async upload(code: Code | BundleContent): Promise<string> {
     await using packed = await packBundle('manifest' in code ? code : content(code))
     const response = await fetch(`${this.url}/fnd/v1/bundles/${packed.id}`, {
       method: 'PUT',

@@ -25,6 +25,12 @@ export async function deployFiles(fnd: Fnd, files: Files, ...args: string[]): Pr
   return fnd.url + new URL(url).pathname
 }
 
+/** The id of a function in the app `default`. */
+export async function fnIdOf(fnd: Fnd, name: string): Promise<string> {
+  const query = `app_id=${await fnd.appId('default')}&name=${name}`
+  return (await fnd.api('GET', `/v2/fns?${query}`)).items[0].id
+}
+
 /** Runs a command in the project. Resolves to its output, or rejects with it. */
 export async function command(fnd: Fnd, ...args: string[]): Promise<string> {
   const options = { cwd: join(fnd.dir, 'project'), env: fnd.environment, stderr: 'pipe' } as const

@@ -37,8 +37,7 @@ test('through a deploy, a failed deploy and a rollback', async () => {
   await appears('mailer.1 v2 mails two')
   await appears('mailer.1 v1 fnd: stopping mailer.1, because its service was changed or restarted')
   expect((await work.run(deploy('bad'))).code).toBe(1)
-  // A start that fails on the embedded runtime may be tried again on Node.
-  expect([...new Set(await linesOf('--of-version v3'))]).toEqual([
+  expect(await linesOf('--of-version v3')).toEqual([
     'release v3 migrates bad',
     'trial v3 serves bad',
   ])

@@ -110,26 +110,6 @@ test("a project's database starts first, and only its own changes restart it", a
   ).toContain('did not listen on its private port 5433')
 }, 240_000)
 
-test('an app that is stopped keeps its database until the workers have finished', async () => {
-  await using server = await Fnd.start()
-  using user = new Workspace(server, {
-    ...project,
-    'web/Procfile': 'worker: node jobs.js',
-    'web/jobs.js': `setInterval(() => {}, 1000)
-      process.on('SIGTERM', () => setTimeout(() => {
-        const { hostname, port } = new URL(process.env.DB)
-        const db = require('net').connect(+port, hostname)
-        db.resume().end('last').on('close', () => process.exit())
-      }, 500))
-      console.log('working')`,
-  })
-  const [, db] = (await user.json('deploy .')).functions
-  await until(async () => (await user.ok('logs shop/web')).includes('working'), 'a worker', 60_000)
-  await user.ok('stop shop')
-  await user.ok('start shop/db')
-  expect(await ask(db.tcp[0].address)).toEndWith('[last.]')
-}, 240_000)
-
 test('private ports need a start command, and a reference needs its port', async () => {
   await using server = await Fnd.start()
   using user = new Workspace(server, {

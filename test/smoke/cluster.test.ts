@@ -1,14 +1,5 @@
 import { expect, test } from 'bun:test'
-import { LocalCluster } from '../cluster-e2e/local-cluster.ts'
-import type { Fnd } from '../e2e/fnd.ts'
-import { until } from '../until.ts'
-
-function leaderOf(nodes: readonly Fnd[]): Promise<Fnd> {
-  return until(async () => {
-    const statuses = await Promise.all(nodes.map(node => node.api('GET', '/fnd/v1/status')))
-    return nodes[statuses.findIndex(({ role }) => role === 'leader')]
-  }, 'one of the nodes leads')
-}
+import { LocalCluster, leaderOf } from '../cluster-e2e/local-cluster.ts'
 
 test('three nodes that lose their leader keep their functions, and accept new ones', async () => {
   const env = { FND_ELECTION_TIMEOUT: '2s', FND_HOT_START_TIMEOUT_MSECS: '60000' }

@@ -1,13 +1,11 @@
 /** The warning of a service that nears its `--disk`. As root, the kernel enforces that limit. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import type { WireStatus } from '../../../src/wire/status.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { sharedFnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { deployService } from './setup.ts'
 
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 async function warningsOf(name: string) {
   const status: WireStatus = await fnd.api('GET', '/fnd/v1/status?check=true')

@@ -1,14 +1,12 @@
 /** What applications expect of a server of their own: heaps, exports, the shell and checks. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
+import { expect, test } from 'bun:test'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { runCli } from '../../cli/run-cli.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { sharedFnd } from '../../e2e/fnd.ts'
 import { deployService, server, tryService, uploadService } from './setup.ts'
 
-const fnd = new Fnd({ FND_SPARE_WORKERS: '1' })
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd({ FND_SPARE_WORKERS: '1' })
 
 const heapMb = `require('v8').getHeapStatistics().heap_size_limit >> 20`
 

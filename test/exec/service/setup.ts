@@ -1,4 +1,3 @@
-import { packBundle } from '../../../src/bundler/pack.ts'
 import type { ServiceManifest } from '../../../src/model/manifests/service.ts'
 import { annotationsFrom, type Fnd, type FnFields } from '../../e2e/fnd.ts'
 
@@ -24,9 +23,9 @@ export interface Service extends Pick<ServiceManifest, 'cwd' | 'engines'> {
   readonly files?: Readonly<Record<string, string>>
 }
 
-export async function uploadService(fnd: Fnd, service: Service = {}): Promise<string> {
+export function uploadService(fnd: Fnd, service: Service = {}): Promise<string> {
   const { web = 'node server.js', files, ...rest } = service
-  await using packed = await packBundle({
+  return fnd.upload({
     manifest: { version: 1, kind: 'service', processes: { web }, ...rest },
     files: Object.entries({ 'server.js': server, ...files }).map(([path, text]) => ({
       path,
@@ -35,13 +34,6 @@ export async function uploadService(fnd: Fnd, service: Service = {}): Promise<st
     })),
     inputs: [],
   })
-  const response = await fetch(`${fnd.url}/fnd/v1/bundles/${packed.id}`, {
-    method: 'PUT',
-    headers: { authorization: `Bearer ${fnd.token}`, 'content-type': 'application/x-tar' },
-    body: Buffer.concat(await Array.fromAsync(packed.chunks())),
-  })
-  if (!response.ok) throw new Error(`upload: ${response.status} ${await response.text()}`)
-  return `bundle:${packed.id}`
 }
 
 let count = 0

@@ -1,13 +1,11 @@
 /** Requests that stay open on a web service: how many, and for how long. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { Fnd, type FnFields, RawConnection } from '../../e2e/fnd.ts'
+import { expect, test } from 'bun:test'
+import { type FnFields, RawConnection, sharedFnd } from '../../e2e/fnd.ts'
 import { enqueue, waitForResult } from '../../e2e/queued.ts'
 import { until } from '../../until.ts'
 import { deployService } from './setup.ts'
 
-const fnd = new Fnd()
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
+const fnd = sharedFnd()
 
 const source = `let open = 0
 const ways = {

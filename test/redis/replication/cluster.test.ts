@@ -1,6 +1,6 @@
 /** Leader changes and crashes, on three nodes of the compiled binary. */
 import { expect, test } from 'bun:test'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { LocalCluster, leaderOf } from '../../cluster-e2e/local-cluster.ts'
 import { until } from '../../until.ts'
 import { TestClient } from '../server/client.ts'
 
@@ -8,12 +8,7 @@ test('the loss of the leader is a pause, and a killed node replays its keys', as
   await using cluster = await LocalCluster.start(3)
   const path = `/fnd/v1/apps/${await cluster.node(0).appId('shop')}/redis`
   await until(async () => (await cluster.node(0).request('PUT', path)).ok, 'Redis is enabled')
-  const leader = await until(async () => {
-    for (const node of cluster.nodes) {
-      if ((await node.api('GET', '/fnd/v1/status')).role === 'leader') return node
-    }
-    return undefined
-  }, 'a node leads')
+  const leader = await leaderOf(cluster.nodes)
   const survivors = cluster.nodes.filter(node => node !== leader)
   using open = new DisposableStack()
   const connect = async (node = survivors[0] ?? leader) =>

@@ -1,16 +1,16 @@
 /** Redis on one node of the compiled binary: the command line, connections and limits. */
-import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { respondsWith, Workspace } from '../../deploy/workspace.ts'
-import { Fnd } from '../../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../../e2e/fnd.ts'
 import { localhostFiles, localhostPem } from '../../tls/localhost.ts'
 import { until } from '../../until.ts'
 import { TestClient } from './client.ts'
 
 setDefaultTimeout(120_000)
 
-const fnd = new Fnd({
+const fnd = sharedFnd({
   FND_HOT_START_TIMEOUT_MSECS: '60000',
   FND_REDIS_MAX_BYTES: '1MiB',
   FND_REDIS_MAX_VALUE: '256KiB',
@@ -20,8 +20,6 @@ const fnd = new Fnd({
   FND_REDIS_MAX_SCRIPT_MEMORY: '4MiB',
   FND_REDIS_MAX_SCRIPT_STEPS: '1000000',
 })
-beforeAll(() => fnd.start())
-afterAll(() => fnd[Symbol.asyncDispose]())
 
 async function enable(app: string, node = fnd): Promise<string> {
   const path = `/fnd/v1/apps/${await node.appId(app)}/redis`

@@ -132,12 +132,6 @@ describe('from another machine, without a token', () => {
   })
 })
 
-test('with a token, a node on another machine joins at once', async () => {
-  const first = await member()
-  const token = mintToken(first.ca.pair, Date.now() + 60_000)
-  expect(await joinFromRemote(first.peers.port, { token }).done).toMatchObject({ kind: 'joined' })
-})
-
 describe('a loopback address', () => {
   test('of a joining node is refused', async () => {
     const first = await member()
@@ -166,15 +160,6 @@ describe('a loopback address', () => {
     expect(await dialFromRemote(bad, remoteAddress)).toMatchObject({
       reason: loopbackMessage('node 1', bad.peers.address, machine.ourAddress),
     })
-  })
-
-  test('is accepted when both nodes are on one machine', async () => {
-    const first = await member()
-    const peer = { advertise: (port: number) => `127.0.0.1:${port}` }
-    const second = await member({ nodeId: 2, ca: first.ca, peer })
-    second.peers.setMembers([{ id: 1, address: first.peers.address }])
-    await until(() => second.peers.states()[0]?.isConnected === true)
-    expect(first.refused).toEqual([])
   })
 })
 

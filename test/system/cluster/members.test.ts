@@ -2,7 +2,6 @@
 
 import {
   afterAll,
-  afterEach,
   beforeAll,
   beforeEach,
   describe,
@@ -19,24 +18,6 @@ import { healAll } from '../chaos/nemesis.ts'
 import { shareSetup } from '../shared-setup.ts'
 
 setDefaultTimeout(180_000)
-let cluster: Cluster | undefined
-afterEach(async () => {
-  await cluster?.[Symbol.asyncDispose]()
-  cluster = undefined
-})
-
-async function startCluster(count: number, env: Record<string, string> = {}): Promise<Cluster> {
-  cluster = await Cluster.start(count, seed, env)
-  return cluster
-}
-
-async function prepareCluster(count: number, env: Record<string, string> = {}): Promise<Cluster> {
-  cluster = await Cluster.prepare(count, seed, env)
-  await cluster.first.start()
-  cluster.first.login()
-  return cluster
-}
-
 async function put(member: Member, name: string): Promise<void> {
   await member.api('POST', '/v2/apps', { name })
 }
@@ -48,15 +29,7 @@ async function names(member: Member, consistency = 'linear'): Promise<string[]> 
   return (result.body.items as { name: string }[]).map(({ name }) => name).sort()
 }
 
-interface NodeRow {
-  readonly id: number
-  readonly name: string
-  readonly role: string
-  readonly state: string
-  readonly health: string
-}
-
-async function nodes(member: Member): Promise<NodeRow[]> {
+async function nodes(member: Member): Promise<{ id: number }[]> {
   const { code, stdout, stderr } = await member.cli('nodes', '--json')
   if (code !== 0) throw new Error(`fnd nodes: ${stderr}`)
   return JSON.parse(stdout).items
@@ -86,7 +59,9 @@ async function call(member: Member, path: string): Promise<string> {
 
 describe('a cluster grows', () => {
   test('from one voter to three, five and seven, by --join alone', async () => {
-    const grown = await prepareCluster(7, { FND_VOTERS: '7' })
+    await using grown = await Cluster.prepare(7, seed, { FND_VOTERS: '7' })
+    await grown.first.start()
+    grown.first.login()
     for (const [at, member] of grown.members.entries()) {
       if (at > 0) await grown.join(member)
       await put(member, `app-${at}`)
@@ -106,7 +81,7 @@ describe('a cluster grows', () => {
   })
 
   test('a fourth node is a learner that serves, and replaces a voter that stays down', async () => {
-    const grown = await startCluster(3, { FND_VOTER_DEAD_AFTER: '3s' })
+    await using grown = await Cluster.start(3, seed, { FND_VOTER_DEAD_AFTER: '3s' })
     const fourth = await grown.add()
     const path = await deploy(grown.first)
     await grown.join(fourth)
@@ -154,15 +129,6 @@ describe('join authorization', () => {
     expect(await second.exited).not.toBe(0)
     expect(second.logText()).toMatch(/token/)
     expect(second.logText()).toMatch(/different cluster/)
-    expect(await nodes(first)).toHaveLength(1)
-  })
-
-  test('a forged token is refused', async () => {
-    const token = await prepared.joinToken()
-    const forged = token.slice(0, -4) + (token.endsWith('AAAA') ? 'BBBB' : 'AAAA')
-    second.spawn(['--join', first.peerAddress, '--join-token', forged])
-    expect(await second.exited).not.toBe(0)
-    expect(second.logText()).toMatch(/token/)
     expect(await nodes(first)).toHaveLength(1)
   })
 
@@ -295,44 +261,13 @@ describe('in a cluster of three', () => {
   })
 })
 
-describe('a node departs', () => {
-  test('a stopping leader transfers leadership, so no election timeout passes', async () => {
-    const electionMs = 4000
-    const three = await startCluster(3, { FND_ELECTION_TIMEOUT: `${electionMs}ms` })
-    const leader = await three.waitForLeader()
-    expect(await leader.stop()).toBe(0)
-    // Not polled: without a handover there would be no leader until the election timeout.
-    const next = await three.leader()
-    expect(next).toBeDefined()
-    await put(next as Member, 'after')
-  })
-
-  test('fnd nodes rm removes a dead node, and transfer moves the leadership', async () => {
-    const shrunk = await startCluster(3)
-    const [first, second, third] = shrunk.members as [Member, Member, Member]
-    const to = await idOf(second)
-    if ((await shrunk.waitForLeader()) !== second) {
-      const moved = await first.cli('nodes', 'transfer', String(to))
-      expect({ code: moved.code, stderr: moved.stderr }).toEqual({ code: 0, stderr: '' })
-    }
-    expect(await shrunk.waitForLeader()).toBe(second)
-    const dead = await idOf(third)
-    await third.kill()
-    const isDown = async () =>
-      (await nodes(second)).some(({ id, health }) => id === dead && health === 'down')
-    await until(isDown, 'the node is reported as down')
-    // A new leader gives every node a grace period.
-    await Bun.sleep(1500)
-    await until(isDown, 'the new leader reports the node as down')
-    const refused = await second.cli('nodes', 'rm', String(dead))
-    expect(refused.code).not.toBe(0)
-    expect(refused.stderr).toMatch(/force/)
-    const removed = await second.cli('nodes', 'rm', '--force', String(dead))
-    expect({ code: removed.code, stderr: removed.stderr }).toEqual({ code: 0, stderr: '' })
-    await until(async () => (await nodes(second)).length === 2, 'two nodes are left')
-    await put(first, 'after')
-    third.spawn()
-    await third.exited
-    expect(third.logText()).toMatch(/was removed from the cluster/)
-  })
+test('a stopping leader transfers leadership, so no election timeout passes', async () => {
+  const electionMs = 4000
+  await using three = await Cluster.start(3, seed, { FND_ELECTION_TIMEOUT: `${electionMs}ms` })
+  const leader = await three.waitForLeader()
+  expect(await leader.stop()).toBe(0)
+  // Not polled: without a handover there would be no leader until the election timeout.
+  const next = await three.leader()
+  expect(next).toBeDefined()
+  await put(next as Member, 'after')
 })

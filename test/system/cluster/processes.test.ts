@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
-import { binary } from '../../e2e/fnd.ts'
 import { isAlive } from '../../processes.ts'
 import { until } from '../../until.ts'
 import { runSteps, storyMs } from '../story.ts'
@@ -119,25 +118,15 @@ async function waitForAbandonedRelease(): Promise<void> {
   migrations.length = 0
   const open = Promise.withResolvers<void>()
   gate = open.promise
-  const start = (at: number, word: string) => {
-    const { url, token, environment: env } = cluster.node(at)
-    const argv = [binary, ...deploy(word).split(' '), '--url', url, '--token', token]
-    return Bun.spawn(argv, { cwd: work.dir, env, stdout: 'ignore', stderr: 'pipe' })
-  }
-  const abandoned = start(0, 'lost')
+  const abandoned = work.start(deploy('lost'), { server: cluster.node(0) })
   await until(() => migrations.length === 1, 'the first release runs')
-  abandoned.kill('SIGKILL')
-  await abandoned.exited
-  const second = start(2, 'two')
-  let stderr = ''
-  for await (const chunk of second.stderr) {
-    stderr += Buffer.from(chunk)
-    if (!stderr.includes('waiting for another deploy') || gate === undefined) continue
-    expect(migrations).toEqual(['lost s3cret'])
-    gate = undefined
-    open.resolve()
-  }
-  expect(await second.exited, stderr).toBe(0)
+  await abandoned.interrupt('SIGKILL')
+  const second = work.start(deploy('two'), { server: cluster.node(2) })
+  await second.prints('waiting for another deploy')
+  expect(migrations).toEqual(['lost s3cret'])
+  gate = undefined
+  open.resolve()
+  expect(await second.ended).toStartWith('0 ')
   expect(migrations).toEqual(['lost s3cret', 'two s3cret'])
   await logged('migrated to lost')
   await cluster.waitUntilConverged()

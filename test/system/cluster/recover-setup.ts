@@ -1,27 +1,14 @@
-/**
- * Helpers that run fnd commands against a node or its data directory, call its functions and wipe
- * it. Shared by recover.test.ts and restore-faults.test.ts.
- */
+/** Runs commands against a node or its data directory, calls its functions, and wipes it. */
 import { expect } from 'bun:test'
 import { rmSync } from 'node:fs'
 import { binary, type Fnd } from '../../e2e/fnd.ts'
+import { until } from '../../until.ts'
 
 export const mib = 1024 * 1024
 
 interface CommandResult {
   readonly code: number
   readonly text: string
-}
-
-/** Spawns an fnd command with this node's environment and working directory. */
-export function spawnFnd(node: Fnd, args: readonly string[]) {
-  return Bun.spawn([binary, ...args], {
-    env: node.environment,
-    cwd: node.dir,
-    stdin: 'ignore',
-    stdout: 'pipe',
-    stderr: 'pipe',
-  })
 }
 
 export async function fnd(node: Fnd, ...args: string[]): Promise<CommandResult> {
@@ -46,6 +33,9 @@ export async function callOf(node: Fnd, fnId: string): Promise<string> {
 }
 
 export const status = (node: Fnd) => node.api('GET', '/fnd/v1/status')
+
+export const untilLeads = (node: Fnd) =>
+  until(async () => (await status(node)).role === 'leader', 'the node leads')
 
 export function wipe(node: Fnd): void {
   rmSync(node.dataDir, { recursive: true, force: true })

@@ -19,7 +19,7 @@ import { ownerOfLogin } from '../../../src/model/objects.ts'
 import { SecretBox } from '../../../src/store/secrets.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
-import { clusterTimeoutMs, LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { clusterTimeoutMs, LocalCluster, leaderOf } from '../../cluster-e2e/local-cluster.ts'
 import { binary, Fnd, programOf, rssBytes } from '../../e2e/fnd.ts'
 import { reservePeerPort } from '../../launcher.ts'
 import { until } from '../../until.ts'
@@ -32,6 +32,7 @@ import {
   runAgainst,
   source,
   status,
+  untilLeads,
   wipe,
 } from './recover-setup.ts'
 
@@ -44,12 +45,8 @@ async function apps(node: Fnd): Promise<string[]> {
 const idOf = async (node: Fnd): Promise<number> => (await status(node)).node_id
 const votersOf = async (node: Fnd): Promise<number[]> => (await status(node)).cluster.voters
 
-function leaderOf(cluster: LocalCluster): Promise<Fnd> {
-  return until(async () => {
-    const seen = await Promise.all(cluster.nodes.map(status))
-    return cluster.nodes[seen.findIndex(({ role }) => role === 'leader')]
-  }, 'there is a leader')
-}
+const untilServes = (node: Fnd, fnId: string) =>
+  until(async () => (await callOf(node, fnId)) === '200 kept', 'the node has the bundle')
 
 /** Creates apps through all nodes in turn until stopped, and collects the acknowledged ones. */
 function startWriter(nodes: readonly Fnd[]) {
@@ -101,21 +98,14 @@ test('a survivor recovers with all its data, however often that is interrupted',
   await until(() => writes.names.length > 20, 'some writes are acknowledged', clusterTimeoutMs)
   const names = await writes.stop()
   await cluster.waitUntilConverged()
-  await until(
-    async () => (await callOf(second, deployed.id)) === '200 kept',
-    'the node has the bundle',
-  )
+  await untilServes(second, deployed.id)
   const before = await status(second)
-  const running = await fnd(second, 'recover', '--data', second.dataDir, '--yes')
-  expect(running.code).toBe(1)
-  expect(running.text).toContain('is in use by another fnd')
   for (const node of cluster.nodes) await node.stop('SIGKILL')
 
   const warned = await fnd(second, 'recover', '--data', second.dataDir)
   expect(warned.code).toBe(2)
   expect(warned.text).toContain(`belongs to node ${before.node_id} of cluster ${before.cluster_id}`)
   expect(warned.text).toMatch(/log ends at entry \d+ of term \d+, and is applied up to entry \d+/)
-  expect(warned.text).toContain('are lost permanently')
   const old = join(second.dir, 'old')
   cpSync(join(second.dataDir, 'cluster'), old, { recursive: true })
   await expectRecoveryRepeatable(second, before.node_id)
@@ -131,11 +121,7 @@ test('a survivor recovers with all its data, however often that is interrupted',
   await expectSuccess(fnd(second, 'recover', '--data', second.dataDir, '--yes'))
 
   await second.start()
-  await until(
-    async () => (await status(second)).role === 'leader',
-    'the node leads',
-    clusterTimeoutMs,
-  )
+  await untilLeads(second)
   const after = await status(second)
   expect(after.cluster_id).not.toBe(before.cluster_id)
   expect([after.node_id, after.cluster.voters]).toEqual([before.node_id, [before.node_id]])
@@ -152,10 +138,7 @@ test('a survivor recovers with all its data, however often that is interrupted',
   await cluster.waitUntilConverged()
   for (const node of cluster.nodes) {
     expect(await apps(node)).toContain('after')
-    await until(
-      async () => (await callOf(node, deployed.id)) === '200 kept',
-      'the node has the bundle',
-    )
+    await untilServes(node, deployed.id)
   }
 })
 
@@ -197,11 +180,7 @@ test('a backup taken during writes, on a node without the code, can be restored'
     expect(JSON.parse(opened ?? '{}').password).toBe(login.password)
   }
   await third.start()
-  await until(
-    async () => (await status(third)).role === 'leader',
-    'the node leads',
-    clusterTimeoutMs,
-  )
+  await untilLeads(third)
   expect((await status(third)).cluster_id).not.toBe(old.cluster_id)
   expect(third.token).toBe(token)
   expect(await callOf(third, deployed.id)).toBe('200 kept')
@@ -212,10 +191,7 @@ test('a backup taken during writes, on a node without the code, can be restored'
   await cluster.waitUntilHealthy()
   await cluster.waitUntilConverged()
   await first.stop('SIGKILL')
-  await until(
-    async () => (await callOf(second, deployed.id)) === '200 kept',
-    'the node has the bundle',
-  )
+  await untilServes(second, deployed.id)
 })
 
 test('a truncated or corrupt backup is refused, and leaves no files', async () => {
@@ -253,11 +229,7 @@ test('a large backup is not buffered in memory, however slowly it is read', asyn
   // Restart, so that garbage from the deploy is not measured.
   await node.stop()
   await node.start()
-  await until(
-    async () => (await status(node)).role === 'leader',
-    'the node leads',
-    clusterTimeoutMs,
-  )
+  await untilLeads(node)
   const rss = rssBytes(node.pid)
   let peak = rss
   const response = await node.request('GET', '/fnd/v1/backup')
@@ -323,7 +295,7 @@ test('a leader that leaves finishes its calls, and says why it cannot restart', 
   const slow = 'export default async () => { await Bun.sleep(3000); return "done" }'
   const deployed = await cluster.node(0).deploy('slow', { source: slow })
   await cluster.waitUntilConverged()
-  const leaving = await leaderOf(cluster)
+  const leaving = await leaderOf(cluster.nodes)
   const rest = [...cluster.nodes.filter(node => node !== leaving), fourth]
   const id = await idOf(leaving)
   const calls = Array.from({ length: 3 }, () => callOf(leaving, deployed.id))

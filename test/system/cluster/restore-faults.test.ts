@@ -12,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { clusterTimeoutMs } from '../../cluster-e2e/local-cluster.ts'
+import { spawnCli } from '../../cli/run-cli.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import {
@@ -22,8 +22,7 @@ import {
   mib,
   runAgainst,
   source,
-  spawnFnd,
-  status,
+  untilLeads,
   wipe,
 } from './recover-setup.ts'
 
@@ -41,7 +40,7 @@ test('a killed restore prevents a start, and the next restore completes it', asy
   const mark = join(node.dataDir, '.restoring')
   for (const afterMs of [0, 0, 4, 16, 64]) {
     wipe(node)
-    const child = spawnFnd(node, ['restore', file, '--data', node.dataDir])
+    const child = spawnCli(['restore', file, '--data', node.dataDir])
     // Time the kill from the moment at which the restore starts to write.
     while (!existsSync(mark) && child.exitCode === null) await Bun.sleep(1)
     await Bun.sleep(afterMs)
@@ -52,11 +51,7 @@ test('a killed restore prevents a start, and the next restore completes it', asy
     await expect(node.start()).rejects.toThrow(/run fnd restore again/)
     await expectSuccess(fnd(node, 'restore', file, '--data', node.dataDir))
     await node.start()
-    await until(
-      async () => (await status(node)).role === 'leader',
-      'the node leads',
-      clusterTimeoutMs,
-    )
+    await untilLeads(node)
     expect(await callOf(node, deployed.id)).toBe('200 kept')
     await node.stop()
   }

@@ -4,7 +4,7 @@ import { beforeEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { samples } from '../../api/access/routes.ts'
 import { createSampleApps, usesUp } from '../../api/access/sample-apps.ts'
 import { clientOf } from '../../api/access/server.ts'
-import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { LocalCluster, leaderOf } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import type { Fnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
@@ -22,11 +22,7 @@ const setup = shareSetup(async resources => {
 // A test that freezes the nodes may cause an election.
 beforeEach(async () => {
   await cluster.waitUntilHealthy()
-  leader = await until(async () => {
-    const all = await Promise.all(cluster.nodes.map(node => node.api('GET', '/fnd/v1/status')))
-    const leaders = cluster.nodes.filter((_, at) => all[at].role === 'leader')
-    return leaders.length === 1 && leaders[0]
-  }, 'one node leads')
+  leader = await leaderOf(cluster.nodes)
   followers = cluster.nodes.filter(node => node !== leader) as [Fnd, Fnd]
 })
 

@@ -11,6 +11,8 @@ setDefaultTimeout(180_000)
 const env = { FND_SPARE_WORKERS: '0' }
 const source = "export default () => 'hello'"
 const readyStatus = async (node: Fnd) => (await fetch(`${node.url}/readyz`)).status
+const untilReadyStatus = (node: Fnd, status: number) =>
+  until(async () => (await readyStatus(node)) === status, `/readyz responds with ${status}`)
 
 test('a wiped first node is not ready, and rejoins by following its message', async () => {
   await using cluster = await LocalCluster.start(3, env)
@@ -20,11 +22,7 @@ test('a wiped first node is not ready, and rejoins by following its message', as
   await first.stop()
   rmSync(first.dataDir, { recursive: true })
   await first.start()
-  await until(
-    async () => (await readyStatus(first)) === 503,
-    'the wiped node is not ready',
-    clusterTimeoutMs,
-  )
+  await untilReadyStatus(first, 503)
 
   expect(await (await fetch(`${first.url}/readyz`)).text()).toContain('--join')
   for (const response of [
@@ -57,11 +55,7 @@ test('a wiped first node is not ready, and rejoins by following its message', as
   await until(hasLeader, 'the others have a leader', clusterTimeoutMs)
   const token = (await cli(second, 'token')).stdout.trim()
   await first.start(binary, [...flags.split(' '), token])
-  await until(
-    async () => (await readyStatus(first)) === 200,
-    'the rejoined node is ready',
-    clusterTimeoutMs,
-  )
+  await untilReadyStatus(first, 200)
   expect(await (await fetch(`${first.url}/t/e2e/hello`)).text()).toBe('hello')
   await until(
     async () => (await cli(first, 'status')).code === 0,

@@ -3,7 +3,7 @@ import { afterAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { binary, Fnd, programOf, sharedFnd } from '../../e2e/fnd.ts'
-import { command, deployFiles } from '../../e2e/project.ts'
+import { command, deployFiles, fnIdOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 import { patient } from '../on-node/servers.ts'
 import { Notebook, workSource } from './notebook.ts'
@@ -73,8 +73,7 @@ async function deployTo(node: Fnd, name: string, code: string, ...flags: string[
   const files = { [`${name}.mjs`]: workSource + code }
   const config = ['--config', `NOTEBOOK=${notebook.url}`]
   const url = await deployFiles(node, files, `${name}.mjs`, ...config, ...flags)
-  const query = `app_id=${await node.appId('default')}&name=${name}`
-  const [{ id }] = (await node.api('GET', `/v2/fns?${query}`)).items
+  const id = await fnIdOf(node, name)
   return {
     url,
     status: () => node.describe(id),

@@ -2,20 +2,11 @@
 
 import { expect, test } from 'bun:test'
 import { createHash } from 'node:crypto'
-import {
-  chmodSync,
-  chownSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-} from 'node:fs'
+import { chmodSync, chownSync, existsSync, mkdirSync, mkdtempSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { ownBlock } from '../../../src/exec/process/uids.ts'
+import { processesOf } from '../../e2e/fnd.ts'
 import { fixtures } from '../../exec/process/process-driver.ts'
 import { dirs } from '../../exec/process/process-life-setup.ts'
 import { isAlive } from '../../processes.ts'
@@ -73,21 +64,6 @@ async function startHost(
     text += decoder.decode(value)
   }
   return { host, report: JSON.parse(text) as HostReport }
-}
-
-/** Returns the live processes that were started on this data directory. */
-function processesOf(dataDir: string): string[] {
-  return readdirSync('/proc').filter(pid => {
-    if (!/^\d+$/.test(pid) || Number(pid) === process.pid) return false
-    try {
-      if (/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))) return false
-      return readFileSync(`/proc/${pid}/environ`, 'utf8').includes(dataDir)
-    } catch (cause) {
-      const { code = '' } = cause as NodeJS.ErrnoException
-      expect(['ENOENT', 'ESRCH', 'EACCES']).toContain(code)
-      return false
-    }
-  })
 }
 
 /** Returns a new data directory whose instances get the same block of uids as those of `other`. */

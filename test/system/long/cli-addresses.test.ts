@@ -1,38 +1,18 @@
 /** The URLs at which deployed code is served, tested against a real server process. */
-import { afterAll, beforeAll, expect, test } from 'bun:test'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { runCli, startServer } from '../../cli/run-cli.ts'
+import { expect, test } from 'bun:test'
+import { runCli } from '../../cli/run-cli.ts'
+import { sharedWorkspace } from '../../deploy/workspace.ts'
+import { sharedFnd } from '../../e2e/fnd.ts'
 
-const dir = mkdtempSync(join(tmpdir(), 'fnd-addresses-'))
-const env = { XDG_STATE_HOME: join(dir, 'state') }
-let node: Awaited<ReturnType<typeof startServer>>
-
-beforeAll(async () => {
-  node = await startServer(join(dir, 'data'), { env })
-})
-
-afterAll(async () => {
-  node.process.kill('SIGTERM')
-  await node.process.exited
-  rmSync(dir, { recursive: true, force: true })
-})
-
-function fnd(...args: readonly string[]) {
-  return runCli([...args, '--url', node.url], { env, cwd: dir })
-}
+const node = sharedFnd()
+const work = sharedWorkspace(node)
+const fnd = (...args: readonly string[]) => runCli(args, { server: node, cwd: work.dir })
 
 async function deploySource(name: string, source: string, ...args: string[]): Promise<string> {
-  writeFileSync(join(dir, name), source)
+  work.write({ [name]: source })
   const { stdout, stderr, exitCode } = await fnd('deploy', name, '--json', ...args)
   expect({ stderr, exitCode }).toEqual({ stderr: '', exitCode: 0 })
   return (JSON.parse(stdout) as { url: string }).url
-}
-
-async function fetchText(url: string, init?: RequestInit): Promise<string> {
-  const response = await fetch(url, init)
-  return response.ok ? response.text() : String(response.status)
 }
 
 const seen = `new Response([
@@ -46,16 +26,16 @@ const plain = `export default { fetch: request => ${seen} }`
 test('code with its own routes is served at its URL and every path below it', async () => {
   const url = await deploySource('app.js', app)
   expect(url).toBe(`${node.url}/t/default/app`)
-  expect(await fetchText(url)).toBe('/ /t/default/app ')
-  expect(await fetchText(`${url}/`)).toBe('/ /t/default/app ')
-  expect(await fetchText(`${url}/a%2Fb/c?d=/e`)).toBe('/a%2Fb/c /t/default/app ')
-  expect(await fetchText(`${url}s`)).toBe('404')
+  expect(await work.get(url)).toBe('/ /t/default/app ')
+  expect(await work.get(`${url}/`)).toBe('/ /t/default/app ')
+  expect(await work.get(`${url}/a%2Fb/c?d=/e`)).toBe('/a%2Fb/c /t/default/app ')
+  expect(await work.get(`${url}s`)).toBe('404')
 })
 
 test('code at the root of its app sees the path /, with or without a final slash', async () => {
   await deploySource('root.js', app, '--app', 'whole', '--path', '/*')
   for (const end of ['', '/', '?a=b', '?next=/x']) {
-    expect(await fetchText(`${node.url}/t/whole${end}`)).toBe('/ /t/whole ')
+    expect(await work.get(`${node.url}/t/whole${end}`)).toBe('/ /t/whole ')
   }
 })
 
@@ -63,7 +43,7 @@ test('a GET without a body has no Content-Length, and an empty POST has one', as
   const source = `require('node:http')
     .createServer((req, res) => res.end(req.headers['content-length'] ?? 'none')).listen(3000)`
   const url = await deploySource('length.cjs', source)
-  expect([await fetchText(url), await fetchText(url, { method: 'POST' })]).toEqual(['none', '0'])
+  expect([await work.get(url), await work.get(url, { method: 'POST' })]).toEqual(['none', '0'])
 })
 
 test('code that starts its own server sees the same path and headers', async () => {
@@ -72,7 +52,7 @@ test('code that starts its own server sees the same path and headers', async () 
   }).listen(3000)`
   const url = await deploySource('server.cjs', source, '--path', '/shops/:shop/*')
   const spoofed = { headers: { 'fnd-params': 'shop=1', 'x-forwarded-prefix': '/none' } }
-  expect(await fetchText(`${node.url}/t/default/shops/7/a?b`, spoofed)).toBe(
+  expect(await work.get(`${node.url}/t/default/shops/7/a?b`, spoofed)).toBe(
     '/a?b /t/default/shops/7 shop=7',
   )
   expect(url).toBe(`${node.url}/t/default/shops/:shop`)
@@ -80,31 +60,31 @@ test('code that starts its own server sees the same path and headers', async () 
 
 test('a plain function is served only at its URL, and sees the whole path', async () => {
   const url = await deploySource('plain.js', plain)
-  expect([await fetchText(url), await fetchText(`${url}/x`)]).toEqual(['/t/default/plain  ', '404'])
+  expect([await work.get(url), await work.get(`${url}/x`)]).toEqual(['/t/default/plain  ', '404'])
   expect(await deploySource('plain.js', plain, '--path', '/below/*')).toBe(
     `${node.url}/t/default/below`,
   )
-  expect(await fetchText(`${node.url}/t/default/below/x`)).toBe('/x /t/default/below ')
+  expect(await work.get(`${node.url}/t/default/below/x`)).toBe('/x /t/default/below ')
 })
 
 test('a function that gains routes keeps its URL', async () => {
   const url = await deploySource('grows.js', plain)
-  expect(await fetchText(`${url}/x`)).toBe('404')
+  expect(await work.get(`${url}/x`)).toBe('404')
   expect(await deploySource('grows.js', app)).toBe(url)
-  expect(await fetchText(`${url}/x`)).toBe('/x /t/default/grows ')
+  expect(await work.get(`${url}/x`)).toBe('/x /t/default/grows ')
 })
 
 test('a deploy warns once that the current version gets a prefix too', async () => {
   const url = await deploySource('tried.js', plain)
-  writeFileSync(join(dir, 'tried.js'), app)
+  work.write({ 'tried.js': app })
   const deploy = async () => (await fnd('deploy', 'tried.js', '--no-traffic')).stdout
   expect(await deploy()).toMatch(
     /\/tried became \/tried\/\* .*rollback.*\nthe current version now sees .* --path \/tried\n/,
   )
-  expect(await fetchText(url)).toBe('/ /t/default/tried ')
+  expect(await work.get(url)).toBe('/ /t/default/tried ')
   expect(await deploy()).not.toContain('became')
   await deploySource('tried.js', plain, '--path', '/tried')
-  expect(await fetchText(url)).toBe('/t/default/tried  ')
+  expect(await work.get(url)).toBe('/t/default/tried  ')
 })
 
 test('parameters, methods and host names of a trigger', async () => {
@@ -114,9 +94,9 @@ test('parameters, methods and host names of a trigger', async () => {
   expect(one).toMatchObject({ exitCode: 0, stderr: '' })
   const url = `${node.url}/t/default/users/a%20b`
   const spoofed = { headers: { 'fnd-params': 'id=1' } }
-  expect(await fetchText(url, spoofed)).toBe('/t/default/users/a%20b  id=a%20b')
-  expect(await fetchText(`${node.url}/t/default/user`, spoofed)).toBe('/t/default/user  ')
-  expect(await fetchText(url, { method: 'POST' })).toBe('404')
+  expect(await work.get(url, spoofed)).toBe('/t/default/users/a%20b  id=a%20b')
+  expect(await work.get(`${node.url}/t/default/user`, spoofed)).toBe('/t/default/user  ')
+  expect(await work.get(url, { method: 'POST' })).toBe('404')
 
   expect(await create('two', '--path', '/users/:name')).toMatchObject({
     exitCode: 1,
@@ -128,7 +108,7 @@ test('parameters, methods and host names of a trigger', async () => {
   })
 
   expect(await create('own', '--host', 'Users.example')).toMatchObject({ exitCode: 0 })
-  const atHost = (path: string, host: string) => fetchText(node.url + path, { headers: { host } })
+  const atHost = (path: string, host: string) => work.get(node.url + path, { headers: { host } })
   expect(await atHost('/v2/apps?x=/y', 'users.example:8080')).toBe('/v2/apps  ')
   expect(await atHost('/healthz', 'other.example')).toContain('ok')
 })
@@ -147,7 +127,7 @@ test('two functions with different methods share a path, and can be redeployed',
   expect(await create('add', '--method', 'POST')).toMatchObject({ exitCode: 0 })
   expect((await fnd('triggers', 'list', 'rest')).stdout).toContain('POST /items')
   const responses = (url: string) =>
-    Promise.all(['GET', 'POST'].map(method => fetchText(url, { method })))
+    Promise.all(['GET', 'POST'].map(method => work.get(url, { method })))
   const url = await deploySource('add.js', code('added'), '--app', 'rest', '--path', '/items')
   expect(await responses(url)).toEqual(['list', 'added'])
   await deploySource('add.js', code('added'), '--app', 'rest', '--path', '/things')
@@ -158,21 +138,21 @@ test('two functions with different methods share a path, and can be redeployed',
 })
 
 test("a function's host name takes all paths, and other hosts still reach fnd", async () => {
-  writeFileSync(join(dir, 'site.js'), app)
+  work.write({ 'site.js': app })
   const { stdout, stderr } = await fnd('deploy', 'site.js', '--host', 'Shop.example')
   const { port } = new URL(node.url)
   expect({ stdout, stderr }).toEqual({
     stdout: expect.stringContaining(`  http://shop.example:${port}/\n`),
     stderr: '',
   })
-  const at = (host: string) => fetchText(`${node.url}/healthz`, { headers: { host } })
+  const at = (host: string) => work.get(`${node.url}/healthz`, { headers: { host } })
   expect([await at('shop.example'), await at('SHOP.example:80')]).toEqual([
     '/healthz  ',
     '/healthz  ',
   ])
   expect(await at('localhost')).toContain('ok')
-  expect(await fetchText(`${node.url}/t/default/site/x`)).toBe('/x /t/default/site ')
-  writeFileSync(join(dir, 'plain.js'), plain)
+  expect(await work.get(`${node.url}/t/default/site/x`)).toBe('/x /t/default/site ')
+  work.write({ 'plain.js': plain })
   const other = await fnd('deploy', 'plain.js', '--name', 'rival', '--host', 'shop.example')
   expect(other).toMatchObject({ exitCode: 1 })
   expect(other.stderr).toContain('Another trigger already uses this host')
@@ -201,7 +181,7 @@ test.each(['/q&a', "/it's", '/$metadata', '/items(1)', '/[id]', '/{a,b}', '/a;b|
   async path => {
     const url = await deploySource('pasted.js', 'export default () => "here"', '--path', path)
     expect(url).toMatch(/^[\w:/.,%]+$/)
-    expect(await fetchText(url)).toBe('here')
+    expect(await work.get(url)).toBe('here')
   },
 )
 
@@ -222,7 +202,7 @@ test('a path that would not match as intended gets an error or a warning', async
 
 test('a name that is valid for functions but not triggers gets a movable URL', async () => {
   const url = await deploySource('dotted.js', plain, '--name', 'pay.v2')
-  expect(await fetchText(url)).toBe('/t/default/pay.v2  ')
+  expect(await work.get(url)).toBe('/t/default/pay.v2  ')
   await deploySource('dotted.js', plain, '--name', 'pay.v2', '--path', '/moved')
-  expect(await fetchText(url)).toBe('404')
+  expect(await work.get(url)).toBe('404')
 })

@@ -2,7 +2,7 @@
 
 import { expect, setDefaultTimeout, test } from 'bun:test'
 import { Fnd, sharedFnd } from '../../e2e/fnd.ts'
-import { command, deployFiles, examplesOf, type Files } from '../../e2e/project.ts'
+import { command, deployFiles, examplesOf, type Files, fnIdOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 
 setDefaultTimeout(60_000)
@@ -40,21 +40,12 @@ const apps: Record<string, string | Files> = {
       new Response(new URL(url).pathname === '/below' ? 'fine' : url)`,
   },
   'a fetch event': `addEventListener('fetch', event => event.respondWith(new Response('fine')))`,
-  'a Lambda handler of any name': `
-    export const hi = async event => ({ statusCode: 200, body: 'fine' })`,
-  'a Lambda stream that outlives its handler': `
-    export const handler = awslambda.streamifyResponse(async (event, out) => {
-      out.write('fi')
-      setTimeout(() => out.end('ne'), 20)
-    })`,
+  'a Lambda handler of any name, whose status is a string': `
+    export const hi = async event => ({ statusCode: '200', body: 'fine' })`,
   'a handler that returns a timer': `
     export const handler = (req, res) => setTimeout(() => res.end('fine'), 20)`,
   'a server behind import.meta.main': `
     if (import.meta.main) Bun.serve({ fetch: () => new Response('fine') })`,
-  'a server behind require.main': {
-    'main.cjs': `const server = require('http').createServer((_, res) => res.end('fine'))
-      if (require.main === module) server.listen(3000)`,
-  },
   'a script without an ending': {
     'bin/www': `#!/usr/bin/env node
       require('http').createServer(require('../app')).listen(3000)`,
@@ -186,13 +177,10 @@ test('an app sees the original URL, keeps HEAD lengths and its own error statuse
   expect(await textAt(`${url}/502`)).toBe(`${fnd.url}/502`)
   expect(JSON.parse(await textAt(`${url}/throw`)).code).toBe('function-failed')
   // A caller of /invoke cannot control the framing of a connection that other calls share.
-  const { items } = await fnd.api(
-    'GET',
-    `/v2/fns?app_id=${await fnd.appId('default')}&name=f${count}`,
-  )
+  const id = await fnIdOf(fnd, `f${count}`)
   const claims = { 'fn-http-h-transfer-encoding': 'chunked', 'fnd-invoke-key': fnd.token }
   const framing = { method: 'POST', headers: claims }
-  expect(await textAt(`${fnd.url}/invoke/${items[0].id}`, framing)).toBe(`${fnd.url}/`)
+  expect(await textAt(`${fnd.url}/invoke/${id}`, framing)).toBe(`${fnd.url}/`)
 })
 
 test('an app that fnd 0.1 has bundled sees the whole URL until it is deployed again', async () => {

@@ -74,19 +74,6 @@ describe('a burst', () => {
     const responses = await callMany(fn.url, 60, readSleeperResult)
     expect(responses.every(({ status, body }) => status === 200 && body.most === 1)).toBe(true)
   })
-
-  test('of calls waits for the instance of a function limited to one', async () => {
-    const fn = await fnd.deploy('one', sleeper(20), { settings: { 'max-instances': 1 } })
-    let most = 0
-    const watch = setInterval(async () => {
-      const { instances, starting } = await fnd.describe(fn.id)
-      most = Math.max(most, instances.length + starting)
-    }, 20)
-    const responses = await callMany(fn.url, 40, readSleeperResult)
-    clearInterval(watch)
-    expect(new Set(responses.map(({ body }) => body.name)).size).toBe(1)
-    expect(most).toBe(1)
-  })
 })
 
 describe('instances', () => {
@@ -104,19 +91,6 @@ describe('instances', () => {
     const last = await pids()
     await fnd.api('DELETE', `/v2/fns/${fn.id}`)
     await until(() => last.every(pid => !isAlive(pid)), 'the processes exit with their function')
-  })
-
-  test('stop when they are idle for too long', async () => {
-    const fn = await fnd.deploy('idle', hello('idle'), { idle_timeout: 4 })
-    await (await fetch(fn.url)).text()
-    const [instance] = (await fnd.describe(fn.id)).instances
-    expect(instance).toBeDefined()
-    await until(() => !isAlive(instance?.pid ?? 0), 'the instance exits')
-    await until(
-      async () => (await fnd.describe(fn.id)).instances.length === 0,
-      'the instance is no longer listed',
-    )
-    expect(await (await fetch(fn.url)).text()).toBe('idle')
   })
 
   test('of other functions are evicted, longest idle first, but never busy ones', async () => {

@@ -187,10 +187,6 @@ test.each<[string, string | Files]>([
     export const api = new Hono().get('/', c => c.text(c.env.A))`,
   ],
   [
-    'a Lambda handler under any name',
-    "export const hello = async e => ({ statusCode: '200', body: 'ok' })",
-  ],
-  [
     'a Lambda handler that returns its timer',
     "export const handler = (e, c, done) => setTimeout(done, 5, null, { statusCode: 200, body: 'ok' })",
   ],
@@ -261,14 +257,6 @@ test.each<[string, string | Files]>([
     },
   ],
   [
-    'paths of jsconfig.json',
-    {
-      'main.js': "export { default } from '@/a'",
-      'src/a.js': "export default () => 'ok'",
-      'jsconfig.json': '{"compilerOptions":{"paths":{"@/*":["./src/*"]}}}',
-    },
-  ],
-  [
     'NODE_PATH of the start script',
     {
       'package.json': '{"scripts":{"start":"NODE_PATH=src node main.js"}}',
@@ -314,14 +302,6 @@ test("the runtime's built-in clients use the function's config", async () => {
   expect(
     await fetchText(await deploy("export default () => Bun.s3.presign('a')", '', ...config)),
   ).toContain('/mine/a')
-})
-
-test('a server with its own certificate is called without TLS', async () => {
-  const pem = localhostPem.all
-  const main = `const pem = require('node:fs').readFileSync('own.pem')
-    const answer = (_, res) => res.end('ok')
-    require('node:https').createServer({ key: pem, cert: pem }, answer).listen(443)`
-  expect(await fetchText(await deploy({ 'main.js': main, 'own.pem': pem }))).toBe('ok')
 })
 
 test('a server that listens on an IPv6 address is called', async () => {

@@ -1,7 +1,7 @@
 /** Every form gives the same response on Node as on the embedded runtime. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import type { Fnd } from '../../e2e/fnd.ts'
-import { command, deployFiles } from '../../e2e/project.ts'
+import { command, deployFiles, fnIdOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
 import { type Form, forms } from './forms.ts'
 import { platformForms, statusHandlers } from './platform-forms.ts'
@@ -47,12 +47,11 @@ describe.each([undefined, ...nodeSpecs])('%p', spec => {
     // The second call finds the connection that the first has left.
     await expectResponse(url, form)
     await expectResponse(url, form)
-    const [fn] = (await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId('default')}&name=${name}`))
-      .items
-    const [instance] = (await fnd.describe(fn.id)).instances
+    const id = await fnIdOf(fnd, name)
+    const [instance] = (await fnd.describe(id)).instances
     const command = await Bun.file(`/proc/${instance?.pid}/cmdline`).text()
     expect(command.includes('fnd-runtime.mjs')).toBe(spec !== undefined)
-    await fnd.api('DELETE', `/v2/fns/${fn.id}`)
+    await fnd.api('DELETE', `/v2/fns/${id}`)
   })
 
   test.each(Object.entries(statusHandlers))('%s responds without a body', async (_, code) => {
@@ -74,12 +73,10 @@ describe.each([undefined, ...nodeSpecs])('%p', spec => {
     const runtime = spec ? 'node' : 'embedded'
     const flags = ['--name', 'consumer', '--memory', '256', '--runtime', runtime]
     const url = await deployFiles(fnd, { 'worker.mjs': source }, 'worker.mjs', ...flags)
-    const [fn] = (
-      await fnd.api('GET', `/v2/fns?app_id=${await fnd.appId('default')}&name=consumer`)
-    ).items
+    const id = await fnIdOf(fnd, 'consumer')
     const headers = { 'fn-invoke-type': 'detached', 'fnd-invoke-key': fnd.token }
     const init = { method: 'POST', headers, body: '[7]' }
-    expect((await fetch(`${fnd.url}/invoke/${fn.id}`, init)).status).toBe(202)
+    expect((await fetch(`${fnd.url}/invoke/${id}`, init)).status).toBe(202)
     await until(async () => (await (await fetch(url)).text()) === '[[7]]', 'the handler has run')
   })
 })

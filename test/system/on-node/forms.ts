@@ -165,6 +165,7 @@ const handlers: Record<string, Form> = {
         setTimeout(() => out.end('ne'), 20)
       })`,
     },
+    path: '/below',
     text: 'fine',
   },
   "a handler with Vercel's helpers": {

@@ -1,7 +1,7 @@
 /** A function on Node has the sandbox, the limits, the logs and the life of any other. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
 import type { Fnd } from '../../e2e/fnd.ts'
-import { command, deployFiles } from '../../e2e/project.ts'
+import { command, deployFiles, fnIdOf } from '../../e2e/project.ts'
 import { enqueue, waitForResult } from '../../e2e/queued.ts'
 import { until } from '../../until.ts'
 import { nodeSpecs, startWithNode } from './servers.ts'
@@ -20,8 +20,7 @@ describe.each(nodeSpecs)('%s', spec => {
   async function deploy(file: string, code: string, ...flags: string[]) {
     const url = await deployFiles(fnd, { [file]: code }, file, '--runtime', 'node', ...flags)
     const name = file.replace(/\..*/, '')
-    const query = `app_id=${await fnd.appId('default')}&name=${name}`
-    const [{ id }] = (await fnd.api('GET', `/v2/fns?${query}`)).items
+    const id = await fnIdOf(fnd, name)
     return {
       url,
       post: (body: string, init?: RequestInit) => fetch(url, { method: 'POST', body, ...init }),

@@ -4,11 +4,9 @@
  */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { join } from 'node:path'
-import { buffer } from 'node:stream/consumers'
 import { makeDeb } from '../../../packaging/deb.ts'
 import { binary } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
-import { serviceImageOf } from '../docker/service-images.ts'
 import { countSleepers, sleepersLine, uniqueSeconds } from '../docker/sleepers.ts'
 import { runSteps, storyMs } from '../story.ts'
 import { firstBootMs, Machine } from './machine.ts'
@@ -50,18 +48,12 @@ require('http').createServer((request, response) => {
   response.end()
 }).listen(process.env.PORT)`
 
-async function importImage(store: Store, name: string): Promise<void> {
-  const { tar, changes } = serviceImageOf(store)
-  const flags = changes.map(change => `-c '${change}'`).join(' ')
-  await machine.run(`docker import ${flags} - ${name}`, new Blob([await buffer(tar)]))
-}
-
 beforeAll(async () => {
   machine = await Machine.boot('node1', { memoryMb: 2048, hasDockerDisk: true })
   await machine.put(binary, 'fnd')
   await machine.run('systemctl enable --now docker')
-  await importImage('postgres', 'postgres:15')
-  await importImage('rabbitmq', 'rabbitmq:3')
+  await machine.importImage('postgres', 'postgres:15')
+  await machine.importImage('rabbitmq', 'rabbitmq:3')
   const entrypoints = [join(import.meta.dir, 'fixtures/orders.ts')]
   const [client] = (await Bun.build({ entrypoints, target: 'bun' })).outputs
   await machine.write('shop/web/orders.js', (await client?.text()) ?? '')
@@ -145,7 +137,6 @@ async function deployProject(): Promise<void> {
   expect((await logOf('broker')).match(/Server startup complete/g)).toHaveLength(1)
 }
 
-/** A restart of the servers keeps their data. */
 /** The unit must leave fnd the capabilities to find and signal the processes of another user. */
 async function enterDatabase(): Promise<void> {
   const enter = 'fnd enter shop/db --user postgres --'
@@ -158,6 +149,7 @@ async function enterDatabase(): Promise<void> {
   await until(() => countSleepers(seconds) === 0, 'its processes are gone', waitMs)
 }
 
+/** A restart of the servers keeps their data. */
 async function restartServers(): Promise<void> {
   const before = await databases()
   await whileWriting(() => machine.run('fnd restart shop/db; fnd restart shop/broker'))

@@ -7,8 +7,10 @@
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
 import { $ } from 'bun'
 import { until } from '../../until.ts'
+import { type ServiceImageName, serviceImageOf } from '../docker/service-images.ts'
 import { type Debian, debian12, installDebian } from './debian.ts'
 import { RootShell } from './root-shell.ts'
 
@@ -191,6 +193,13 @@ export class Machine extends RootShell implements AsyncDisposable {
   /** Where this process finds `path`, which is relative to the machine's /root. */
   pathOf(path: string): string {
     return join('/proc', this.#init, 'root/root', path)
+  }
+
+  /** Gives the machine's Docker a stand-in for a public image. */
+  async importImage(base: ServiceImageName, name: string): Promise<void> {
+    const { changes, tar } = serviceImageOf(base)
+    const flags = changes.map(change => `-c '${change}'`).join(' ')
+    await this.run(`docker import ${flags} - ${name}`, new Blob([await buffer(tar)]))
   }
 
   /** Connects two machines with a virtual cable: this one is 10.0.0.1, the other 10.0.0.2. */

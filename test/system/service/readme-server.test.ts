@@ -4,11 +4,9 @@
  */
 import { afterAll, beforeAll, expect, test } from 'bun:test'
 import { join } from 'node:path'
-import { buffer } from 'node:stream/consumers'
 import { binary } from '../../e2e/fnd.ts'
 import { examplesOf } from '../../e2e/project.ts'
 import { until } from '../../until.ts'
-import { type ServiceImageName, serviceImageOf } from '../docker/service-images.ts'
 import { Section } from '../manual/section.ts'
 import { ShellBlocks } from '../shell-blocks.ts'
 import { runSteps, storyMs } from '../story.ts'
@@ -30,19 +28,13 @@ const laptop = `
 let machine: Machine
 const runOnLaptop = (script: string): Promise<string> => machine.run(`${laptop}\n${script}`)
 
-async function importImage(base: ServiceImageName, name: string): Promise<void> {
-  const { changes, tar } = serviceImageOf(base)
-  const flags = changes.map(change => `-c '${change}'`).join(' ')
-  await machine.run(`docker import ${flags} - ${name}`, new Blob([await buffer(tar)]))
-}
-
 beforeAll(async () => {
   machine = await Machine.boot('node1', { hasDockerDisk: true })
   await machine.run('systemctl start docker; mkdir -p laptop/dist')
   await machine.put(binary, 'laptop/dist/fnd')
   await machine.run('tar -x -C laptop', await Bun.$`tar -c -C ${root} examples/notes`.blob())
-  await importImage('bun', 'oven/bun:1')
-  await importImage('postgres', 'postgres:17')
+  await machine.importImage('bun', 'oven/bun:1')
+  await machine.importImage('postgres', 'postgres:17')
   await replaceLetsEncrypt(machine, ['fn.example.com', 'notes.example.com'])
 }, firstBootMs)
 
