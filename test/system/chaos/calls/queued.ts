@@ -137,7 +137,8 @@ async function offer(
   return response.headers.get('fn-call-id') ?? ''
 }
 
-async function gauge({ url }: Member, name: string): Promise<number> {
-  const text = await (await fetch(`${url}/metrics`)).text()
+async function gauge({ url, token }: Member, name: string): Promise<number> {
+  const headers = { authorization: `Bearer ${token}` }
+  const text = await (await fetch(`${url}/metrics`, { headers })).text()
   return Number(new RegExp(`^${name} (\\d+)$`, 'm').exec(text)?.[1])
 }
