@@ -68,7 +68,8 @@ export class VirtualIpCluster implements AsyncDisposable {
       async () => {
         const [holder, second] = this.holders()
         if (holder === undefined || holder === other || second !== undefined) return undefined
-        const names = await Promise.all([this.v4, `[${this.v6}]`].map(host => this.#nameAt(host)))
+        const hosts = [this.v4, `[${this.v6}]`]
+        const names = await Promise.all(hosts.map(host => this.#nameAt(host, holder.token)))
         return names.every(name => name === holder.name) && holder
       },
       'one node holds the virtual IP',
@@ -77,9 +78,9 @@ export class VirtualIpCluster implements AsyncDisposable {
     )
   }
 
-  async #nameAt(host: string): Promise<string | undefined> {
+  async #nameAt(host: string, token: string): Promise<string | undefined> {
     const response = await fetch(`http://${host}:${port}/metrics`, {
-      headers: { authorization: `Bearer ${this.members[0]?.token}` },
+      headers: { authorization: `Bearer ${token}` },
       keepalive: false,
       signal: AbortSignal.timeout(1000),
     }).catch(() => undefined)
