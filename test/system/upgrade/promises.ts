@@ -117,6 +117,15 @@ async function checkOfObjects(server: Fnd): Promise<Check> {
   return async later => expect(await read(later)).toMatchObject(stored)
 }
 
+/** What has gone since the last release. Each has an upgrade step in the changelog. */
+const announcedRemovals = [
+  'POST /fnd/v1/deploys 200.start.node',
+  'POST /fnd/v1/projects 200.functions[].start.node',
+  'GET /fnd/v1/apps/{}/rollouts 200.items[].failure.node_version',
+  'GET /fnd/v1/fns/{}/rollouts 200.items[].failure.node_version',
+  'POST /fnd/v1/trials 200.node',
+]
+
 async function checkInterface(release: Release): Promise<void> {
   await using later = await Fnd.start(env)
   const current = new Set([...(await commandsOf(binary)), ...(await routesOf(later.url))])
@@ -126,7 +135,7 @@ async function checkInterface(release: Release): Promise<void> {
   const promised = [...(await commandsOf(old)), ...(await routesOf(server.url))]
   expect(promised).toContain('fnd deploy --memory')
   expect(promised).toContain('GET /v2/apps 200.items[].name')
-  expect(promised.filter(line => !current.has(line))).toEqual([])
+  expect(promised.filter(line => !current.has(line))).toEqual(announcedRemovals)
 }
 
 async function checkData(release: Release): Promise<void> {
