@@ -3,6 +3,7 @@
  * A module is run by fnd's own executable and the runtime script, from a spare where there is one;
  * a program of a bundle is executed directly.
  */
+// biome-ignore-all lint/style/noExcessiveLinesPerFile: one class starts every kind of bundle
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
