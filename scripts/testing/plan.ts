@@ -49,7 +49,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'faults/deploys',
     'faults/releases',
   ],
-  'api/projects': ['long/projects', 'docker/projects', 'manual/staging'],
+  'api/projects': ['long/projects', 'docker/projects', 'manual/staging', 'node/service-runtimes'],
   backup: [
     'store/damage/rows',
     'deploy/backups',
@@ -182,6 +182,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   rollout: ['rollouts', 'system/groups/', 'faults/deploys'],
   runtime: [
     'test/e2e/',
+    'node/functions-on-node',
     'system/on-node/',
     'upgrade/same-calls',
     'shared/zoo',
@@ -280,6 +281,8 @@ export const costlyFiles: readonly string[] = [
   'test/exec/docker/formats-hot.test.ts',
   'test/exec/process/process.test.ts',
   'test/logs/runtime-gaps.test.ts',
+  'test/node/functions-on-node.test.ts',
+  'test/node/service-runtimes.test.ts',
   'test/offsite/state.test.ts',
   'test/raft/chaos.test.ts',
   'test/redis/commands/removals.test.ts',
