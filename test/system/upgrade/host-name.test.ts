@@ -7,10 +7,11 @@ import { makeServiceImages } from '../docker/service-images.ts'
 import { Reader, recipeMs } from '../recipes/reader.ts'
 import { binaryOf, releaseOf } from './releases.ts'
 
+/** The release gave every container an init process, so the file has to ask for one. */
 const files = {
   'compose.yaml': `name: shop
 services:
-  broker: {image: 'like-rabbitmq:1', hostname: rabbit}`,
+  broker: {image: 'like-rabbitmq:1', hostname: rabbit, init: true}`,
   'changed.yaml': 'services: {broker: {environment: [ROUND=2]}}',
   'renamed.yaml': 'services: {broker: {x-fnd: {container_hostname: rabbit}}}',
 }
