@@ -10,7 +10,10 @@ import type { VolumeGate } from './gate.ts'
 import type { VolumeServers } from './snapshots/plan.ts'
 
 export interface CaptureOptions
-  extends Pick<CaptureRequest, 'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin'> {
+  extends Pick<
+    CaptureRequest,
+    'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin' | 'isFrequent'
+  > {
   /** Whether anything may be writing. If not, the length of the pause does not matter. */
   readonly hasWriters?: boolean
   /** Called after the first copy, made while the app runs, to decide whether to call `frozen`. */

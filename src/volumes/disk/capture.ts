@@ -35,6 +35,8 @@ export interface CaptureRequest {
   readonly marginBytes?: number
   /** Volumes with at least this many files are watched for changes. If undefined, none is. */
   readonly watchedFilesMin?: number
+  /** Whether only the short interval of a cluster has caused the snapshot. */
+  readonly isFrequent?: boolean
 }
 
 export type Captured = Pick<StoredSnapshot, 'root' | 'packs' | 'sizes' | 'copiedBytes'>
