@@ -5,6 +5,7 @@ import { Call } from './call.ts'
 import { encodeError } from './encode.ts'
 import type { HandlerForm } from './forms.ts'
 import { CallOutput } from './output.ts'
+import { pendingWork } from './pending-work.ts'
 import { runningHandlers } from './running.ts'
 import { describeThrown } from './thrown.ts'
 
@@ -28,6 +29,7 @@ export class Calls {
   /** Never throws or rejects. */
   run(request: Request): HandlerResult {
     const callId = request.headers.get('fn-call-id') ?? ''
+    pendingWork.noteCall(callId)
     return this.ids.run(callId, this.#runCall, request, callId)
   }
 

@@ -14,6 +14,7 @@ import { admitsNode, ownResponseTo } from './admission.ts'
 import { peerOf, socketOfVisitor, withOriginalUrl } from './caller.ts'
 import { catchHandlerErrors, serverPrototypes } from './node-errors.ts'
 import { followHandler } from './node-handlers.ts'
+import { pendingWork } from './pending-work.ts'
 import { runningHandlers } from './running.ts'
 
 const socketName = 'http.sock'
@@ -119,6 +120,7 @@ export class ServerInterceptor {
         hostname: { value: hostname },
         url: { value: new URL(`http://${host}:${port}/`) },
       })
+      pendingWork.ignoreServer(server)
       this.#begin(unix)
       return server
     }
@@ -177,6 +179,7 @@ export class ServerInterceptor {
     const path = this.#allocateSocket(port)
     const { calls, onCallFinished, adaptServer } = this.#options
     adaptServer(server)
+    pendingWork.ignoreServer(server)
     const emit = server.emit.bind(server) as (event: string, ...args: unknown[]) => boolean
     server.emit = (event: string, ...args: unknown[]) => {
       if (event !== 'request' && event !== 'upgrade') return emit(event, ...args)
@@ -184,6 +187,7 @@ export class ServerInterceptor {
       const [request, response] = args as [IncomingMessage, ServerResponse]
       if (!admitsNode(request, response)) return true
       const callId = (request.headers['fn-call-id'] ?? '') as string
+      pendingWork.noteCall(callId)
       const forwardedFor = request.headers['x-forwarded-for'] as string | undefined
       const socket = socketOfVisitor(request.socket, peerOf(forwardedFor))
       if (socket !== request.socket) {
@@ -235,6 +239,7 @@ export class ServerInterceptor {
         const own = ownResponseTo(request)
         if (own !== undefined) return own
         const callId = request.headers.get('fn-call-id') ?? ''
+        pendingWork.noteCall(callId)
         const result = calls.run(callId, run, withOriginalUrl(request), server)
         if (result instanceof Promise) runningHandlers.addUntil(callId, result)
         return result

@@ -4,6 +4,7 @@
  */
 
 import type { Server, ServerResponse } from 'node:http'
+import { followExpressRoutes } from './express-routes.ts'
 import { watchHandler } from './node-handlers.ts'
 import { describeThrown } from './thrown.ts'
 
@@ -67,6 +68,7 @@ function catchRequestErrors(prototype: Server): void {
     const response = args[1] as ServerResponse
     try {
       for (const listener of listeners) {
+        followExpressRoutes(listener)
         const result: unknown = Reflect.apply(listener, this, args)
         if (result instanceof Promise) watchHandler(result, response, failCall)
       }

@@ -1,6 +1,7 @@
 /** Finds out when a handler of `node:http` is done, which may be after its response has closed. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { sharedTickets } from './admission.ts'
+import { countUnfinishedRoutes } from './express-routes.ts'
 import { runningHandlers } from './running.ts'
 
 /** The function's code may replace the globals, as fake timers do. */
@@ -51,6 +52,7 @@ export function followHandler(
   request: IncomingMessage,
   response: WatchedResponse,
 ): void {
+  countUnfinishedRoutes(response)
   const handler = response[handlerKey]
   if (response.writableEnded) {
     // This is also the way of a handler that responds at once, so it has to stay cheap.

@@ -23,6 +23,7 @@ import type { Calls } from './calls.ts'
 import type { CallServer, Engine, Exports } from './engine.ts'
 import { formOf } from './forms.ts'
 import { ServerInterceptor } from './listen.ts'
+import { pendingWork } from './pending-work.ts'
 import { becomeClusterWorker, installPlatform } from './platforms/globals.ts'
 import { installNetlify } from './platforms/netlify.ts'
 import { eventLoopWait, handleSigterm } from './stopping.ts'
@@ -36,6 +37,8 @@ export interface RuntimeJob {
   /** Where the bundle is. */
   readonly cwd: string
   readonly manifest: Omit<Manifest, 'version'>
+  /** The timeout of a call. */
+  readonly timeoutMs?: number
   /** Whether the memory of `Tickets` was inherited. */
   readonly hasTickets?: boolean
 }
@@ -68,10 +71,14 @@ async function start({ engine, calls }: Runtime, server: CallServer): Promise<vo
   Object.assign(process.env, job.env)
   process.on('exit', () => calls.output.endAll())
   handleUncaughtErrors(() => awaitedServer?.hasBegun === false)
-  handleSigterm(() => {
-    calls.output.endAll()
-    void server.stop()
-  })
+  pendingWork.ignoreServer(server)
+  handleSigterm(
+    () => pendingWork.exit(calls.ids, job.timeoutMs ?? 0),
+    () => {
+      calls.output.endAll()
+      void server.stop()
+    },
+  )
   await run({ engine, calls }, job, server)
 }
 

@@ -85,16 +85,16 @@ class EventLoopWait {
 export const eventLoopWait = new EventLoopWait()
 
 /**
- * Exits on SIGTERM, unless the code listens for it. Without a listener, the `exit` listeners would
- * not run, and buffered output would be lost. `stopServing` lets code that does listen exit when
- * nothing is left to do.
+ * Calls `exit` on SIGTERM, unless the code listens for it. Without a listener, the `exit` listeners
+ * would not run, and buffered output would be lost. `stopServing` lets code that does listen exit
+ * when nothing is left to do.
  */
-export function handleSigterm(stopServing: () => void): void {
+export function handleSigterm(exit: () => void, stopServing: () => void): void {
   const onSigterm = () => {
     // Packages such as signal-exit act only if they are the last listener.
     process.off('SIGTERM', onSigterm)
-    if (process.listenerCount('SIGTERM') === 0) process.exit(0)
-    stopServing()
+    if (process.listenerCount('SIGTERM') === 0) exit()
+    else stopServing()
   }
   // The listener must run first, because the code's own may remove themselves.
   const moveToFront = () => {

@@ -420,6 +420,7 @@ export class ProcessDriver implements Driver {
       env: { ...this.#moduleEnv(spec, bundle), FN_LISTENER: sandboxed.listener },
       cwd: dir,
       manifest: bundle.manifest,
+      timeoutMs: spec.timeoutMs,
       hasTickets: sandboxed.tickets !== undefined,
     }
     void sandboxed.sendJob(`${JSON.stringify(job)}\n`)

@@ -63,6 +63,22 @@ const lateForms = {
     work(event.body)
   }`,
   'late-vercel': `export default async (req, res) => { res.end('ok'); await work(${key}) }`,
+  'late-express': `import express from 'express'
+    const router = express.Router().post('/', async (req, res) => {
+      res.end('ok')
+      await work(${key})
+    })
+    express().use(async (req, res, next) => next()).use(router).listen(3000)`,
+}
+
+/** They leave work behind that nothing awaits if the request's key is `floats`. */
+const float = (from: string) => `if (${from} === 'floats') setTimeout(() => {}, 100_000)`
+const floatingForms = {
+  fetch: `export default { fetch(request) {
+    ${float("request.headers.get('x-key')")}
+    return new Response()
+  } }`,
+  server: serve(`(req, res) => { ${float(key)}; res.end() }`),
 }
 
 const notebook = new Notebook()
@@ -115,6 +131,21 @@ describe.each(['embedded', 'node'])('on the runtime %s', runtime => {
     await notebook.finish(body)
     await until(async () => (await fn.status()).instances.length === 0, 'it has stopped', 10_000)
     expect(await fn.logs()).not.toContain('fnd:')
+  })
+
+  test.each(Object.entries(floatingForms))('a stop reports what %s left', async (name, code) => {
+    const fn = await deploy(`floating-${name}`, code)
+    const callAndStop = async (value: string) => {
+      const { headers } = await fetch(fn.url, { headers: { 'x-key': value } })
+      const [old] = (await fn.status()).instances
+      await fn.replace()
+      await until(async () => (await fn.status()).instances.every(({ id }) => id !== old?.id))
+      return () => command(fnd, 'logs', `${headers.get('fn-call-id')}`)
+    }
+    await callAndStop('ends')
+    const logsOfCall = await callAndStop('floats')
+    await until(async () => (await logsOfCall()).includes('other work was pending'))
+    expect((await fn.logs()).match(/fnd:/g)).toHaveLength(1)
   })
 
   test('a handler without a caller is stopped at its timeout, and its log says so', async () => {
