@@ -44,10 +44,15 @@ test.each<[string, Files]>([
   ['bun server.js', { 'server.js': '', ...scripts({ build: 'node build.js' }) }],
   ['npm start', { 'server.js': '', ...scripts({ start: 'bun server.js' }) }],
   ['bun --bun run start', { ...scripts({ start: 'next start' }), ...program('next') }],
+])('%j with %j starts only Bun', (web, files) => {
+  expect(nodeUseOf(web, files)).toBe('bun')
+})
+
+test.each<[string, Files]>([
   ['tool', program('tool', '#!/usr/bin/env bun\n')],
   ['gunicorn app:app --chdir apps/node', { ...scripts({ build: 'vite' }), ...program('vite') }],
   ['sh start.sh', { 'start.sh': '# Runs on each node of the cluster\nexec ./node-exporter\n' }],
-])('%j with %j does not', (web, files) => {
+])('%j with %j names neither', (web, files) => {
   expect(nodeUseOf(web, files)).toBeUndefined()
 })
 

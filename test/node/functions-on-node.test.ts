@@ -49,6 +49,28 @@ test('a script that runs once for each call cannot have the setting', async () =
   )
 })
 
+test.each([
+  ['web --start ./start.sh', 'its commands start bun'],
+  ['project', 'its commands start bun'],
+  ['site', 'a static site runs no code'],
+  ['sites', 'a static site runs no code'],
+  ['run.sh --exec', 'it applies only to JavaScript'],
+])('deploy %s fails with --runtime node, and stores nothing', async (code, reason) => {
+  using user = new InProcessWorkspace(fnd, {
+    'web/package.json': '{"scripts":{"start":"bun server.js"}}',
+    'web/start.sh': '#!/bin/sh\nexec npm start\n',
+    'web/server.js': '',
+    'project/app.yaml': 'services: { web: { code: ../web, start: bun server.js } }',
+    'site/index.html': '',
+    'sites/app.yaml': 'functions: { site: { code: ../site } }',
+    'run.sh': '#!/bin/sh\n',
+  })
+  expect(await user.fails(`deploy ${code} --app unused --runtime node`)).toContain(
+    `cannot have the runtime node, because ${reason}`,
+  )
+  expect(await user.ok('apps list')).not.toContain('unused')
+})
+
 test('without a fitting Node, the change fails, and a function stays where it ran', async () => {
   const engines = (node: string) => ({ 'package.json': JSON.stringify({ engines: { node } }) })
   using user = new InProcessWorkspace(fnd, { 'a.ts': names, ...engines('>=999') })

@@ -21,20 +21,24 @@ const startsNode = /^#!.*\bnode\b|\bexec node\b/
 const wrapperBytesMax = 16_384
 const namesBun = /\bBun\.|["']bun[:"']/
 
-/** Undefined if no command starts Node. The arguments are those of `commandsReachedFrom`. */
+/**
+ * Returns `bun` if the commands start Bun and never Node, and undefined if they start neither. The
+ * arguments are those of `commandsReachedFrom`.
+ */
 export function findNodeUse(
   dir: string,
   processes: Readonly<Record<string, string>>,
   packages: readonly string[] = [],
-): NodeUse | undefined {
+): NodeUse | 'bun' | undefined {
   const commands = commandsReachedFrom(dir, processes, packages)
     .flatMap(({ text }) => text.replace(comment, '').split(/[\n;&|]/))
     .map(command => command.split(/[\s"'`()]+/))
   const words = new Set(commands.flat())
   // With this flag, Bun runs the programs that ask for Node.
-  if (words.has('--bun')) return undefined
+  if (words.has('--bun')) return 'bun'
   const isProgram = (word: string) => [dir, ...packages].some(one => isNodeProgram(one, word))
-  if (!words.values().some(word => nodeWord.test(word) || isProgram(word))) return undefined
+  if (!words.values().some(word => nodeWord.test(word) || isProgram(word)))
+    return words.has('bun') ? 'bun' : undefined
   const entries = commands.flatMap(command => {
     const at = command.indexOf('node')
     const script = at < 0 ? undefined : command.slice(at + 1).find(isCode)

@@ -16,6 +16,7 @@ import { withDeployLock } from './lock.ts'
 import { replanIfChanged } from './plan/replan.ts'
 import { planRequests } from './plan/requests.ts'
 import { withStoredNow } from './plan/reread.ts'
+import { checkNodeRequests } from './plan/runtime.ts'
 import { warnOfHiddenValues } from './plan/secrets.ts'
 import { watchSyncedFiles } from './report/synced-files.ts'
 import { noteHowToUndo } from './report/undo.ts'
@@ -41,6 +42,7 @@ export async function deploy(
   const uploaded = new Map<Target, UploadedFn[]>(targets.map(target => [target, []]))
   for (const [target, fns] of uploaded)
     for (const fn of target.fns) fns.push(await buildAndUpload(session, target, fn, options))
+  checkNodeRequests([...uploaded.values()].flat(), options)
   const results: DeployResult[] = []
   for (const [first, fns] of uploaded) {
     const [target, result] = await storeUnderLock(session, first, fns, options).catch(error => {
