@@ -3,11 +3,10 @@
  * A module is run by fnd's own executable and the runtime script, from a spare where there is one;
  * a program of a bundle is executed directly.
  */
-// biome-ignore-all lint/style/noExcessiveLinesPerFile: one class starts every kind of bundle
 
 import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
+import { mebibyte } from '../../base/parse/size.ts'
 import type { PacedTimer } from '../../base/time/paced-timer.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import type { FilesManifest } from '../../model/images/mounted-files.ts'
@@ -16,7 +15,6 @@ import { containerBundleError, type Manifest } from '../../model/manifests/manif
 import { nodeSupportIn } from '../../model/manifests/on-node.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
 import type { SiteManifest } from '../../model/manifests/site.ts'
-import { fixesPreloadName, preloadFlag } from '../../runtime/fixes/names.ts'
 import type { RuntimeJob } from '../../runtime/start.ts'
 import {
   type Driver,
@@ -34,16 +32,7 @@ import type { CommandOptions } from '../service/running.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { HostProcess, Services } from '../service/services.ts'
 import type { Cgroup } from './cgroups/cgroup.ts'
-import {
-  baseEnv,
-  type Env,
-  headSizeFlag,
-  moduleEnv,
-  programEnv,
-  runtimeEnv,
-  runtimeHeadBytes,
-  startEnvOf,
-} from './environment.ts'
+import { type Env, programEnv, runtimeHeadBytes, startEnvOf } from './environment.ts'
 import { isolationOf } from './isolation.ts'
 import { bunHeapEnv } from './languages/heaps.ts'
 import { watchMemory } from './memory-watch.ts'
@@ -54,6 +43,7 @@ import { mainThread } from './proc.ts'
 import { fitsSpare, openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
 import { programSpecOf } from './program-spec.ts'
 import { waitUntilReady } from './ready.ts'
+import { type ModuleBundle, RuntimeSpecs } from './runtime-specs.ts'
 import { readIfRunning, SandboxedProcess } from './sandboxed-process.ts'
 import { Spares } from './spare.ts'
 import { checkEnv, startFailure } from './start-errors.ts'
@@ -68,10 +58,7 @@ export interface RunnableBundle<
   readonly manifest: M
 }
 
-interface FunctionBundle extends RunnableBundle<Omit<Manifest, 'version'>> {
-  /** Set if the module runs on the host's Node. */
-  readonly onNode?: NodeLaunch | undefined
-}
+type FunctionBundle = RunnableBundle<Omit<Manifest, 'version'>> & ModuleBundle
 
 export interface RunnableBundles {
   get(hash: string): RunnableBundle | undefined
@@ -96,13 +83,7 @@ export interface ProcessDriverOptions extends HostOptions {
   readonly onNodeUnusable?: (detail: string) => void
 }
 
-interface RuntimeOptions extends Partial<Pick<ProcessSpec, 'concurrency' | 'owner'>> {
-  readonly flags?: readonly string[]
-  readonly env?: Env | undefined
-}
-
 const scheme = 'bundle:'
-const mib = 1024 * 1024
 
 export class ProcessDriver implements Driver {
   readonly name = 'process'
@@ -112,6 +93,7 @@ export class ProcessDriver implements Driver {
   readonly #runDir: string
   readonly #refusals: OpenedHost['refusals']
   readonly #isolationHint: string
+  readonly #specs: RuntimeSpecs
   readonly #spares: Spares
   readonly #nodeLauncher: NodeLauncher
   readonly #processes = new Set<SandboxedProcess>()
@@ -140,17 +122,19 @@ export class ProcessDriver implements Driver {
     this.#runDir = runDir
     this.#refusals = refusals
     this.#isolationHint = isolationHint
+    const { requestHeadBytesMax = runtimeHeadBytes } = options
+    this.#specs = new RuntimeSpecs(host.sandbox, requestHeadBytesMax)
     this.#nodeLauncher = new NodeLauncher({
       hostNode: this.hostNode,
       sandbox: host.sandbox,
       runDir,
-      requestHeadBytesMax: options.requestHeadBytesMax ?? runtimeHeadBytes,
+      requestHeadBytesMax,
     })
     this.#spares = new Spares({
       count: options.config.spareRuntimes,
       start: sizeMb =>
         this.#spawn({
-          ...this.#runtimeSpec(undefined, 'host', undefined, {
+          ...this.#specs.runtimeSpec(undefined, 'host', undefined, {
             env: { ...bunHeapEnv(sizeMb), FND_SPARE: '1' },
           }),
           name: this.#newName(),
@@ -376,7 +360,7 @@ export class ProcessDriver implements Driver {
       all.run(spec, bundle, { id }, ({ root, home, tmp }) =>
         isProgram
           ? this.#programSpec(spec, bundle, root, { HOME: home, TMPDIR: tmp })
-          : this.#moduleSpec(spec, bundle, root),
+          : this.#specs.moduleSpec(spec, bundle, root),
       ),
     )
     if (!isProgram) this.#sendJob(started.sandboxed, spec, bundle, started.workspace.root)
@@ -386,38 +370,20 @@ export class ProcessDriver implements Driver {
   #startModule(spec: StartSpec, bundle: FunctionBundle): SandboxedProcess {
     // The runtime reads its compiler options only at startup, so a spare cannot use a tsconfig.
     const { tsconfig } = bundle.manifest
-    const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
+    const atStart = startEnvOf(bundle.manifest, this.#specs.moduleEnv(spec, bundle))
     const needsOwnStart = (bundle.onNode ?? tsconfig ?? atStart) !== undefined
     const canUseSpare = !needsOwnStart && fitsSpare(this.#host, spec)
     const spare = canUseSpare ? this.#claimSpare(spec, bundle.dir) : undefined
     const dir = this.#isNamespaced ? '/fn' : bundle.dir
     const sandboxed =
-      spare ?? this.#spawn({ ...this.#moduleSpec(spec, bundle, dir), name: this.#newName() })
+      spare ?? this.#spawn({ ...this.#specs.moduleSpec(spec, bundle, dir), name: this.#newName() })
     this.#sendJob(sandboxed, spec, bundle, dir)
     return sandboxed
   }
 
-  #moduleEnv(spec: FnSpec, { manifest, onNode }: FunctionBundle): Env {
-    if (onNode !== undefined) return onNode.env
-    const path = `${baseEnv.PATH}:${this.#host.sandbox.binDir}`
-    return { ...moduleEnv, PATH: path, ...manifest.env, ...spec.env }
-  }
-
-  #moduleSpec(spec: StartSpec, bundle: FunctionBundle, root: string): Omit<ProcessSpec, 'name'> {
-    const { tsconfig } = bundle.manifest
-    const atStart = startEnvOf(bundle.manifest, this.#moduleEnv(spec, bundle))
-    const embedded = this.#runtimeSpec(bundle.dir, spec.network, spec.memoryMb * mib, {
-      flags: tsconfig === undefined ? [] : [`--tsconfig-override=${join(root, tsconfig)}`],
-      env: { ...bunHeapEnv(spec.memoryMb), ...atStart },
-      concurrency: spec.concurrency,
-      owner: spec,
-    })
-    return { ...embedded, ...bundle.onNode?.commandIn(root), tools: bundle.onNode?.tools }
-  }
-
   #sendJob(sandboxed: SandboxedProcess, spec: FnSpec, bundle: FunctionBundle, dir: string): void {
     const job: RuntimeJob = {
-      env: { ...this.#moduleEnv(spec, bundle), FN_LISTENER: sandboxed.listener },
+      env: { ...this.#specs.moduleEnv(spec, bundle), FN_LISTENER: sandboxed.listener },
       cwd: dir,
       manifest: bundle.manifest,
       timeoutMs: spec.timeoutMs,
@@ -431,7 +397,7 @@ export class ProcessDriver implements Driver {
     const spare = this.#spares.claim(spec.memoryMb)
     if (spare === undefined) return undefined
     try {
-      spare.limitMemory(spec.memoryMb * mib)
+      spare.limitMemory(spec.memoryMb * mebibyte)
       this.#watch?.wake()
       spare.attach(fnDir, spec)
       spare.assignTo(spec)
@@ -440,31 +406,6 @@ export class ProcessDriver implements Driver {
       void spare.stop(0)
       if (!isSystemError(cause)) throw cause
       return undefined
-    }
-  }
-
-  #runtimeSpec(
-    fnDir: string | undefined,
-    network: 'host' | 'none',
-    memoryBytesMax: number | undefined,
-    { flags = [], env, concurrency, owner }: RuntimeOptions = {},
-  ): Omit<ProcessSpec, 'name'> {
-    const { fndPath, runtimePath, binDir } = this.#host.sandbox
-    // A variable, unlike a flag, also reaches the children of `Bun.spawn`.
-    const BUN_OPTIONS = `${preloadFlag(join(binDir, fixesPreloadName))} ${env?.BUN_OPTIONS ?? ''}`
-    const { requestHeadBytesMax = runtimeHeadBytes } = this.#options
-    return {
-      path: fndPath,
-      // Code runs as it was deployed: Bun would fetch what an import does not find.
-      argv: ['fnd', '--no-install', headSizeFlag(requestHeadBytesMax), ...flags, runtimePath],
-      env: { ...baseEnv, ...runtimeEnv, ...env, BUN_BE_BUN: '1', BUN_OPTIONS },
-      cwd: '/',
-      fnDir,
-      network,
-      memoryBytesMax,
-      owner,
-      concurrency,
-      hasStdin: true,
     }
   }
 
