@@ -24,13 +24,8 @@ export class RequestRollouts {
     this.#request = request
   }
 
-  /** With `joins`, the rollouts share the id of the request's earlier ones. */
-  async propose(
-    given: Command,
-    state: Pick<State, 'propose'>,
-    { joins = false } = {},
-  ): Promise<Outcome> {
-    const { command, fns, resultIds } = this.#service.plan(given, joins ? this.#id : undefined)
+  async propose(given: Command, state: Pick<State, 'propose'>): Promise<Outcome> {
+    const { command, fns, resultIds } = this.#service.plan(given)
     const outcome = await state.propose(command)
     if (!outcome.ok) return outcome
     this.includeInCheck(resultIds)
@@ -39,7 +34,7 @@ export class RequestRollouts {
     return outcome
   }
 
-  /** Makes the result of the request depend on these rollouts of earlier changes too. */
+  /** Makes the result of the request depend on these rollouts too, which it has not started. */
   followEarlier(fns: readonly Fn[]): Promise<void> {
     for (const { id } of fns) this.#earlier.add(id)
     return this.#follow(fns)

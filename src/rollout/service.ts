@@ -23,12 +23,9 @@ const pollMs = 20
 export interface RolloutService {
   /**
    * Adds the rollouts to a change. `fns` are the functions that start instances because of it, and
-   * `resultIds` those whose states show its result. The rollouts get a new `id` by default.
+   * `resultIds` those whose states show its result.
    */
-  plan(
-    command: Command,
-    id?: string,
-  ): { command: Command; fns: readonly Fn[]; resultIds: readonly string[] }
+  plan(command: Command): { command: Command; fns: readonly Fn[]; resultIds: readonly string[] }
   /** Whether the function is a service that reports a state. */
   hasState(fnId: string): boolean
   /** Rejects with `FndError` if the cluster loses its leader. */
@@ -58,7 +55,7 @@ export function rolloutService(deps: {
   const rolloutsOf = (fnIds: readonly string[]) =>
     fnIds.flatMap(id => store.routes.fnById(id)?.rollout ?? [])
   return {
-    plan(command, id) {
+    plan(command) {
       const changes = transitionsOf(store, command).flatMap(({ fns }) => fns)
       const resultIds = changes.filter(awaitsState).flatMap(({ after }) => after?.fn.id ?? [])
       // The pool knows a route by its identity, so this must be the table's own object.
@@ -70,7 +67,7 @@ export function rolloutService(deps: {
         .flatMap(one => (!one.before && one.after?.fn) || [])
         .filter(isKeptWarm)
       if (fns.length === 0) return { command, fns: warming, resultIds }
-      const rollout = { id: id ?? ids.next(), atMs: Date.now(), fnIds: fns.map(fn => fn.id) }
+      const rollout = { id: ids.next(), atMs: Date.now(), fnIds: fns.map(fn => fn.id) }
       // A member that stays down is only a warning if the client sees that another one is up.
       const members = command.type === 'fn.restart' ? [] : deps.groups.routesWith(replaced)
       return {

@@ -149,7 +149,7 @@ export class VolumeGate {
   }
 
   /** Runs a task while holding the gate's lock, so that no writer starts meanwhile. */
-  withoutStarts(task: () => Promise<void>): Promise<void> {
+  withoutStarts<T>(task: () => Promise<T>): Promise<T> {
     return this.#lock.run(task)
   }
 

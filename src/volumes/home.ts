@@ -123,6 +123,16 @@ export class Home {
     return this.#tasks.size === 0 && this.mayWrite
   }
 
+  /** Whether the gate knows all writers, including containers that have outlived fnd. */
+  get knowsWriters(): boolean {
+    return this.#switching.hasOpened
+  }
+
+  /** Whether a job or a release command is running on the volume. */
+  get hasCommands(): boolean {
+    return this.#switching.runningCommands.size > 0
+  }
+
   /** Set if the gate stays closed until the Docker daemon is back. */
   get dockerFailure(): FndError | undefined {
     return this.#switching.dockerFailure
@@ -228,7 +238,7 @@ export class Home {
   }
 
   /** Runs a task between two snapshots, while no service starts and no files are copied in. */
-  withoutStarts(task: () => Promise<void>): Promise<void> {
+  withoutStarts<T>(task: () => Promise<T>): Promise<T> {
     return this.#volumeLock.run(() => this.gate.withoutStarts(task))
   }
 

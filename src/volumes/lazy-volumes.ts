@@ -9,6 +9,7 @@ import type { VolumeMount, VolumeSpec } from '../exec/files/volume.ts'
 import type { Trial } from '../exec/instances/trial.ts'
 import type { ReleaseRoute, VolumeAccess } from '../exec/parts.ts'
 import type { VolumeHomes } from '../lb/balancer.ts'
+import type { RestartRequest } from '../model/named-volumes/wanted-files.ts'
 import { groupOfRoute, replicaGroupOf } from '../model/services/replica-groups.ts'
 import { routine, type StoredSnapshot } from '../model/volumes/volume.ts'
 import { hasVolume, volumeNameOf } from '../model/volumes/volume-settings.ts'
@@ -20,13 +21,13 @@ import type { LiveSubfolders } from './mounting/live-subfolders.ts'
 import type { Evacuation } from './moves/evacuation.ts'
 import type { NodeVolumes, NodeVolumesDeps } from './node-volumes.ts'
 import type { OperatorCommands } from './operator/operator-commands.ts'
-import type { ChangedService, FileRefresher } from './sync/refresher.ts'
+import type { AwaitedFiles, FileWaiter } from './sync/waiter.ts'
 
 interface Loaded {
   readonly service: NodeVolumes
   readonly operations: OperatorCommands
   readonly evacuation: Evacuation
-  readonly refresher: FileRefresher
+  readonly fileWaiter: FileWaiter
   readonly subfolders: LiveSubfolders
 }
 
@@ -159,9 +160,9 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
     await home?.snapshot(routine).catch(ignoreOperational)
   }
 
-  /** Gives the mounts of these functions their wanted files. Rejects with `FndError`. */
-  async refreshFiles(fnIds: readonly string[]): Promise<ChangedService[]> {
-    return fnIds.length === 0 ? [] : (await this.#load()).refresher.refresh(fnIds)
+  /** Waits until the homes of these functions have their wanted files. Rejects with `FndError`. */
+  async waitForFiles(fnIds: readonly string[], restart?: RestartRequest): Promise<AwaitedFiles> {
+    return (await this.#load()).fileWaiter.wait(fnIds, restart)
   }
 
   /** Creates the missing subfolders of a running service's mounts. Rejects with `FndError`. */
@@ -210,14 +211,14 @@ export class LazyVolumes implements VolumeAccess, VolumeHomes, AsyncDisposable {
       const { NodeVolumes } = await import('./node-volumes.ts')
       const { OperatorCommands } = await import('./operator/operator-commands.ts')
       const { Evacuation } = await import('./moves/evacuation.ts')
-      const { FileRefresher } = await import('./sync/refresher.ts')
+      const { FileWaiter } = await import('./sync/waiter.ts')
       const { LiveSubfolders } = await import('./mounting/live-subfolders.ts')
       const service = new NodeVolumes(deps, this.#members)
       const evacuation = new Evacuation(this.#cluster, service.view, service.placement)
-      const refresher = new FileRefresher(service)
+      const fileWaiter = new FileWaiter(service)
       const subfolders = new LiveSubfolders(service)
       const operations = new OperatorCommands(service)
-      this.#loaded = { service, evacuation, refresher, subfolders, operations }
+      this.#loaded = { service, evacuation, fileWaiter, subfolders, operations }
       return this.#loaded
     })
     return this.#loading

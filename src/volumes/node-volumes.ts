@@ -13,7 +13,7 @@
  *   OperatorCommands   Carries out `fnd volumes`, mostly by changing a row and awaiting the result.
  *   Adoption           Gives a new path the files that running instances have written there.
  *   UploadTakeover     Does the same for a named volume that replaces mounted files.
- *   FileRefresher      Applies the project's wanted files when no service starts to do so.
+ *   FileReconciler     Keeps the project's files in synced volumes at their wanted version.
  *   Directories        Takes and unpacks snapshots, in threads.
  *   SpaceGuard         Stops apps that fill the disk, if `Reclaimer` cannot free enough.
  */
@@ -54,6 +54,7 @@ import { VolumeReconciler } from './reconciler.ts'
 import { Reclaimer, type ReclaimerDeps } from './room/reclaimer.ts'
 import { ReclaimingDisk } from './room/reclaiming-disk.ts'
 import { SpaceGuard } from './room/space.ts'
+import { FileReconciler } from './sync/reconciler.ts'
 import { UploadTakeover } from './uploads/takeover.ts'
 import { FunctionUsers, type UsersDeps } from './users.ts'
 import type { VolumeView } from './view.ts'
@@ -83,6 +84,7 @@ export class NodeVolumes implements AsyncDisposable {
   readonly users: FunctionUsers
   readonly reconciler: VolumeReconciler
   readonly view: VolumeView
+  readonly files: FileReconciler
   readonly placement: GroupPlacement
   readonly space: SpaceGuard
   readonly reclaimer: Reclaimer
@@ -144,6 +146,8 @@ export class NodeVolumes implements AsyncDisposable {
       routes: members.routes,
       reconciler: this.reconciler,
     })
+    this.files = new FileReconciler({ ...this.deps, users: this.users }, this.reconciler.homes)
+    cluster.store.onTable('wanted_files', () => cluster.clock.soon(() => this.files.update()))
     this.space = resources.use(
       new SpaceGuard(this.reconciler.homes, this.dirs, this.users, this.reclaimer, log),
     )
@@ -178,6 +182,7 @@ export class NodeVolumes implements AsyncDisposable {
     const { store, nodeId } = this.deps.cluster
     this.#adoption.update()
     this.#uploads.update()
+    this.files.update()
     if (store.member.lead !== nodeId) return
     for (const [name, [route]] of this.users.members.byVolume) {
       if (route && !this.view.get(name)) this.create(route).catch(ignoreOperational)

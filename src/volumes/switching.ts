@@ -35,6 +35,10 @@ export class Switching {
     this.#now = now
   }
 
+  get hasOpened(): boolean {
+    return this.#lastVersions.size > 0
+  }
+
   get dockerFailure(): FndError | undefined {
     const outage = this.#dockerOutage
     if (outage === undefined || this.#now() - outage.sinceMs < dockerWaitMs) return undefined
@@ -53,7 +57,7 @@ export class Switching {
   async close(reason: string, only?: readonly string[]): Promise<void> {
     const [name, gate, users] = [this.#name, this.#gate, this.#users]
     // Containers that have outlived fnd are known by now, unless the gate has never been open.
-    if (this.#lastVersions.size === 0) await this.#settleStrays()
+    if (!this.hasOpened) await this.#settleStrays()
     const all = only ?? gate.users
     for (const group of users.stopGroupsOf?.(name, all) ?? [all]) {
       await Promise.all(
@@ -120,7 +124,7 @@ export class Switching {
   /** The users whose containers have survived a restart of fnd, and have the wanted version. */
   async #findSurvivors(): Promise<string[]> {
     const [name, gate, users] = [this.#name, this.#gate, this.#users]
-    if (this.#lastVersions.size > 0 || users.settleStrays === undefined) return []
+    if (this.hasOpened || users.settleStrays === undefined) return []
     const before = users.versionsOf(name)
     await this.#settleStrays()
     const after = users.versionsOf(name)

@@ -308,7 +308,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     addSubfolders: async () => undefined,
     wantedFiles: new WantedFilesControl(
       { ...common, store, readBarrier: lone.readBarrier },
-      { refreshFiles: async () => [] },
+      { waitForFiles: async () => ({ restarted: [], unavailable: [] }) },
     ),
     runReleases: () => Promise.resolve({ event: 'done' as const }),
     groups: { awaitedByDrainOf: async () => [], findDown: async () => new Map() },

@@ -280,19 +280,6 @@ export class AdminRequest {
     return { ok: true, object: state.fn(String(given.id)) ?? null }
   }
 
-  /**
-   * Restarts functions as a consequence of the change that this request has stored, and as a part
-   * of its rollout. It is too late to ask the user. Rejects with `FndError`.
-   */
-  async restart(fns: readonly Fn[], atMs: number): Promise<void> {
-    const { state } = this.#deps
-    const commands = fns.map(({ id }) => ({ type: 'fn.restart', id, atMs, stopsFirst: false }))
-    const command = { type: 'batch', commands } as Command
-    const audit = this.audit(describeCommand(state, command), 'fn.restart')
-    const outcome = await this.rollouts.propose({ ...command, audit }, state, { joins: true })
-    if (!outcome.ok) throw new FndError(outcome.code)
-  }
-
   /** Writes to the record of a deploy without changing its app. */
   proposeMark(deploy: DeployMark): Promise<Outcome> {
     const lockId = deployIdOf(this.parts.request)

@@ -73,7 +73,7 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
     const audit = targets.length === 0 ? adminRequest.audit() : undefined
     await adminRequest.proposeAttempt({ type: 'deploy-attempt.settle', ...settled }, audit)
   }
-  if (commands.length > 0) await deps.wantedFiles.afterRollback(adminRequest, app.id)
+  if (commands.length > 0) await deps.wantedFiles.waitForRollback(adminRequest, app.id)
   return result
 }
 

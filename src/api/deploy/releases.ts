@@ -70,7 +70,7 @@ async function abortDeploy(deps: Deps, app: string, request: Request) {
   // The request that ran the job may have been lost with its node.
   const unfinished = lock && items.length === 0 ? deps.wantedFiles.findUnfinished(lock) : undefined
   if (unfinished && holder)
-    await deps.wantedFiles.putBack(deps.guard.adminRequestOf(request), unfinished, lock?.id)
+    await takeFilesBack(deps, deps.guard.adminRequestOf(request), unfinished, lock?.id)
   const response = jsonResponse({ items, lock_holder: holder })
   if (aborted.missing.length > 0)
     response.headers.set(missingNodesHeader, aborted.missing.join(', '))
@@ -95,18 +95,30 @@ function jobsOf({ state }: ProjectsApiDeps, input: ProjectInput): ReleasePlan {
   return { app, fns }
 }
 
+/** Returns whether the wanted files have changed. Rejects with `FndError`. */
+async function takeFilesBack(
+  { wantedFiles }: Deps,
+  adminRequest: AdminRequest,
+  plan: ReleasePlan,
+  lockId: string | undefined,
+): Promise<boolean> {
+  const restart = await wantedFiles.takeBack(plan, lockId, adminRequest.deployMark)
+  await wantedFiles.waitForFormer(adminRequest, plan.app.id, restart)
+  return restart !== undefined
+}
+
 /** For a deploy that ends with its command, because that has failed or the client has gone. */
 async function putFilesBack(
-  { releases, wantedFiles, adminRequest }: WithAdminRequest<Deps>,
+  deps: WithAdminRequest<Deps>,
   plan: ReleasePlan,
   lockId: string | undefined,
   writer: LineWriter<ReleaseEvent>,
 ): Promise<void> {
   const say = (text: string): void => writer.write({ event: 'output', text: `fnd: ${text}\n` })
   // Another job that is still running needs its files, and the deploy may repeat this one after it.
-  if (joinLists(await releases.list(plan.app.name)).length > 0) return
+  if (joinLists(await deps.releases.list(plan.app.name)).length > 0) return
   try {
-    if (await wantedFiles.putBack(adminRequest, plan, lockId))
+    if (await takeFilesBack(deps, deps.adminRequest, plan, lockId))
       say('the mounted folders have their former files again')
   } catch (error) {
     if (!(error instanceof FndError)) throw error
@@ -134,7 +146,7 @@ async function runUnderLock(
     })
     // A revoked lock ends the waits before a command, as a client that has gone does.
     const ended = AbortSignal.any([signal, lost])
-    if (jobs) await deps.wantedFiles.beforeJobs(own.adminRequest, plan, jobs)
+    if (jobs) await deps.wantedFiles.storeForJobs(own.adminRequest, plan, jobs)
     const end = await deps.runReleases(plan, withSignal(writer, ended))
     if (end.event !== 'done' || ended.aborted) await putFilesBack(own, plan, id, writer)
     if (jobs) {

@@ -1,11 +1,14 @@
-/** What deploys, jobs and rollbacks do about the project's files in synced volumes. */
+/**
+ * Stores the wanted files for jobs and rollbacks, and lets requests wait for them. The home of each
+ * volume applies them, and restarts services (`src/volumes/sync/reconciler.ts`).
+ */
 
 import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { combineChanges } from '../../model/deploys/combine.ts'
 import { type DeployMark, type DeployRecord, findOwnRecord } from '../../model/deploys/record.ts'
-import { served } from '../../model/deploys/rollout.ts'
+import { type Rollout, served } from '../../model/deploys/rollout.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import {
   areSame,
@@ -14,17 +17,24 @@ import {
   filesAfterFailure,
   filesAfterRollback,
   includesAll,
+  type RestartRequest,
+  restartRequestOf,
   type WantedFiles,
+  withRestart,
 } from '../../model/named-volumes/wanted-files.ts'
 import type { App, Fn } from '../../model/objects.ts'
+import { isStopped } from '../../model/services/stopped.ts'
 import { volumeSettings } from '../../model/volumes/volume-settings.ts'
 import { notice } from '../../model/warnings/notices.ts'
 import type { ReleasePlan } from '../../processes/types.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import type { DeployLock } from '../../store/state/kinds/deploy-locks.ts'
+import { asVersion } from '../../store/state/kinds/versions.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
+import type { AwaitedFiles } from '../../volumes/sync/waiter.ts'
 import type { ProjectInput } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
+import { describeCommand } from '../access/summary.ts'
 import type { RollbackPlan } from '../deploy-records/rollback-plan.ts'
 import { planFiles, planVolumes } from '../projects/volumes.ts'
 
@@ -32,30 +42,40 @@ type Cluster = Pick<ClusterParts, 'store' | 'state' | 'clock'> & {
   readonly readBarrier: ReadBarrier
 }
 
-/** The author of the restarts. It is an `AdminRequest`, except after a crash. */
-export type Author = Pick<AdminRequest, 'restart' | 'addNotice'> & {
-  readonly deployMark?: DeployMark | undefined
-}
-
 export interface WantedFilesDeps {
   readonly wantedFiles: WantedFilesControl
 }
 
-/** The methods do nothing while a node is too old for wanted files, and reject with `FndError`. */
+/** The asynchronous methods reject with `FndError`. */
 export class WantedFilesControl {
   readonly #cluster: Cluster
-  readonly #volumes: Pick<LazyVolumes, 'refreshFiles'>
+  readonly #volumes: Pick<LazyVolumes, 'waitForFiles'>
 
-  constructor(cluster: Cluster, volumes: Pick<LazyVolumes, 'refreshFiles'>) {
+  constructor(cluster: Cluster, volumes: Pick<LazyVolumes, 'waitForFiles'>) {
     this.#cluster = cluster
     this.#volumes = volumes
   }
 
-  /** For a stored step of a deploy: brings its services up to date that have no rollout. */
-  afterDeploy(adminRequest: AdminRequest, fns: readonly Fn[]): Promise<void> {
-    const isLeftOut = (fn: Fn): boolean =>
-      !runsOnce(fn) && !this.#hasRollout(fn.id) && fileSourcesOf(fn).length > 0
-    return this.#update(adminRequest, fns.filter(isLeftOut), isLeftOut).catch(explainAsStored)
+  /** The step with which a rollback goes back to these files. */
+  planRollback(appId: string, former: WantedFiles): ObjectCommand[] {
+    if (former.length + this.#cluster.state.wantedFiles(appId).length === 0) return []
+    const sources = withRestart(former, { id: crypto.randomUUID() })
+    return [{ type: 'files.set', appId, sources }]
+  }
+
+  /** Like `planRollback`, for one service and those that share its files. */
+  planSwitch(fn: Fn, number: number): ObjectCommand[] {
+    const { state } = this.#cluster
+    const version = state.versions(fn).find(one => one.number === number)
+    const next = version && asVersion(fn, version)
+    const volumes = next ? fileSourcesOf(next).map(({ volume }) => volume) : []
+    if (volumes.length === 0) return []
+    const rollout = state.rollout(fn.id)
+    const before = rollout?.failure ? { ...fn, annotations: rollout.previous.annotations } : fn
+    const wanted = filesAfterChange(state.wantedFiles(fn.appId), before, next)
+    const services = wanted.filter(one => volumes.includes(one.volume)).map(one => one.service)
+    const sources = withRestart(wanted, { id: crypto.randomUUID(), services })
+    return [{ type: 'files.set', appId: fn.appId, sources }]
   }
 
   /**
@@ -90,27 +110,11 @@ export class WantedFilesControl {
       (files, fn) => filesAfterChange(files, undefined, fn),
       filesAfterRollback(state.wantedFiles(appId), former, switched),
     )
-    return [...commands, { type: 'files.set', appId, sources }]
-  }
-
-  /** For the rollback of an app. */
-  afterRollback(adminRequest: AdminRequest, appId: string): Promise<void> {
-    return this.#updateAll(adminRequest, this.#fnsOf(appId)).catch(explainAsStored)
-  }
-
-  /** For one service that has switched to another version: updates those that share its files. */
-  afterSwitch(adminRequest: AdminRequest, fn: Fn): Promise<void> {
-    const volumes = fileSourcesOf(fn).map(({ volume }) => volume)
-    const isSharer = (other: Fn): boolean =>
-      other.id !== fn.id &&
-      !runsOnce(other) &&
-      fileSourcesOf(other).some(({ volume }) => volumes.includes(volume))
-    const sharers = this.#fnsOf(fn.appId).filter(isSharer)
-    return this.#updateAll(adminRequest, sharers).catch(explainAsStored)
+    return [...commands, ...this.planRollback(appId, sources)]
   }
 
   /** Gives the folders that these jobs mount the files of the deploy in `input`. */
-  async beforeJobs(
+  async storeForJobs(
     adminRequest: AdminRequest,
     { app, fns: present }: ReleasePlan,
     input: ProjectInput,
@@ -129,36 +133,36 @@ export class WantedFilesControl {
   }
 
   /**
-   * Puts the former files back when a deploy ends with these jobs or release commands. Returns
-   * whether the wanted files have changed. `lockId` is undefined if the server holds the lock.
+   * Stores the former files again when a deploy ends with these jobs or release commands. Returns
+   * undefined if no files go back. `lockId` is undefined if the server holds the lock.
    */
-  async putBack(
-    author: Author,
+  async takeBack(
     { app, fns }: ReleasePlan,
     lockId: string | undefined,
-  ): Promise<boolean> {
+    mark?: DeployMark,
+  ): Promise<RestartRequest | undefined> {
     const { state, readBarrier } = this.#cluster
-    if (state.storedWantedFiles(app.id) === undefined) return false
+    if (state.storedWantedFiles(app.id) === undefined) return undefined
     await readBarrier.linearize()
     // After `fnd abort`, the next deploy may have begun.
-    if (lockId !== undefined && (state.deployLock(app.name)?.id ?? lockId) !== lockId) return false
+    if (lockId !== undefined && (state.deployLock(app.name)?.id ?? lockId) !== lockId)
+      return undefined
     const stored = this.#fnsOf(app.id)
     const records = state.deployRecords(app.id)
-    const record = author.deployMark
-      ? findOwnRecord(records, author.deployMark)
-      : records.find(({ id }) => id === lockId)
+    const record = mark ? findOwnRecord(records, mark) : records.find(({ id }) => id === lockId)
     const former = record && state.filesBeforeDeploy(app.id, record)
     const jobs = fns.filter(runsOnce).map(({ name }) => name)
     const before = state.wantedFiles(app.id)
     const wanted = former ? filesAfterFailure(before, former, stored, jobs) : before
-    await this.#set(app.id, wanted)
+    if (areSame(wanted, before)) return undefined
     // A service that the deploy had yet to replace may have started with the new files meanwhile.
-    const wasNext = (fn: Fn): boolean =>
-      includesAll(wanted, fileSourcesOf(fn)) && !includesAll(before, fileSourcesOf(fn))
-    const mayRestart = (fn: Fn, differs: boolean): boolean =>
-      differs && wasNext(fn) && !this.#hasRollout(fn.id)
-    await this.#update(author, stored, mayRestart)
-    return wanted.length > 0 && !includesAll(wanted, before)
+    const services = wanted.filter(one => !includesAll(before, [one])).map(one => one.service)
+    const restart = { id: crypto.randomUUID(), services, onlyIfDifferent: true }
+    const sources = withRestart(wanted, restart)
+    // No lock is named, because the files must also go back after `fnd abort` has revoked it.
+    const outcome = await state.propose({ type: 'files.set', appId: app.id, sources })
+    if (!outcome.ok) throw new FndError(outcome.code)
+    return wanted.length > 0 ? restart : undefined
   }
 
   /** The app and its functions, if the deploy with this lock has run a job and is incomplete. */
@@ -170,50 +174,74 @@ export class WantedFilesControl {
     return state.filesBeforeDeploy(app.id, last) && { app, fns: this.#fnsOf(app.id) }
   }
 
-  /** No lock is named, because the files must also go back after `fnd abort` has revoked it. */
-  async #set(appId: string, sources: WantedFiles): Promise<void> {
-    const { state } = this.#cluster
-    if (areSame(sources, state.wantedFiles(appId))) return
-    const outcome = await state.propose({ type: 'files.set', appId, sources })
-    if (!outcome.ok) throw new FndError(outcome.code)
-  }
-
   /**
-   * Like `#update`, but includes the services that an earlier change is still restarting. Their new
-   * instances may already have read the files from before this request.
+   * For the services of a deploy's step that have no rollout, and so may run with other files. A
+   * volume that is unavailable is left to the deploy's last check, which knows replica groups.
    */
-  async #updateAll(adminRequest: AdminRequest, fns: readonly Fn[]): Promise<void> {
+  async waitForStep(adminRequest: AdminRequest, fns: readonly Fn[]): Promise<void> {
+    const unchanged = fns.filter(fn => !runsOnce(fn) && this.#rolloutOf(fn) === undefined)
+    const restart = { id: crypto.randomUUID(), services: unchanged.map(({ name }) => name) }
+    await this.#wait(adminRequest, unchanged, restart).catch(explainAsStored)
+  }
+
+  /** For the step of `planRollback` or `planSwitch`, once it is stored. */
+  async waitForRollback(adminRequest: AdminRequest, appId: string): Promise<void> {
+    const restart = restartRequestOf(this.#cluster.state.wantedFiles(appId))
+    const fns = this.#fnsOf(appId).filter(({ name }) => restart?.services?.includes(name) ?? true)
+    await this.#waitForAll(adminRequest, fns, restart).catch(explainAsStored)
+    // A restart that an earlier change has begun may fail on these files.
     const { rollouts } = adminRequest
-    const isInEarlierRollout = ({ id }: Fn): boolean => {
-      const rollout = this.#cluster.store.routes.fnById(id)?.rollout
-      return rollout !== undefined && rollout.failure === undefined && !rollouts.isFollowing(id)
+    const isRestarting = (fn: Fn): boolean => {
+      const rollout = this.#rolloutOf(fn)
+      return rollout !== undefined && rollout.failure === undefined && !rollouts.isFollowing(fn.id)
     }
-    // A restart would begin a failed rollout again.
-    await this.#update(adminRequest, fns, fn => !this.#hasRollout(fn.id) || isInEarlierRollout(fn))
-    await rollouts.followEarlier(this.#withWantedFiles(fns).filter(isInEarlierRollout))
+    await rollouts.followEarlier(this.#withWantedFiles(fns).filter(isRestarting))
   }
 
-  /** Applies the wanted files, and restarts those of `fns` whose files have changed as they ran. */
-  async #update(
-    author: Author,
-    fns: readonly Fn[],
-    mayRestart: (fn: Fn, differs: boolean) => boolean,
+  /** For the result of `takeBack`. A release command leaves its own files even without one. */
+  waitForFormer(
+    adminRequest: AdminRequest,
+    appId: string,
+    restart?: RestartRequest,
   ): Promise<void> {
-    const changed = await this.#volumes.refreshFiles(this.#withWantedFiles(fns).map(({ id }) => id))
-    const outdated = fns
-      .filter(fn => changed.some(one => one.fnId === fn.id && mayRestart(fn, one.differs)))
-      .filter(fn => !runsOnce(fn))
-    if (outdated.length === 0) return
-    await author.restart(outdated, this.#cluster.clock.nowMs())
-    for (const { appId, name } of outdated) {
-      const path = `${this.#cluster.state.app(appId)?.name}/${name}`
-      const message = `${path} restarts, because its mounted files have changed`
-      author.addNotice(notice('files-changed', message))
-    }
+    return this.#waitForAll(adminRequest, this.#fnsOf(appId), restart)
   }
 
-  #hasRollout(fnId: string): boolean {
-    return this.#cluster.store.routes.fnById(fnId)?.rollout !== undefined
+  async #waitForAll(
+    adminRequest: AdminRequest,
+    fns: readonly Fn[],
+    restart: RestartRequest | undefined,
+  ): Promise<void> {
+    const [missed] = (await this.#wait(adminRequest, fns, restart)).filter(
+      ({ fn }) => !isStopped(fn) && !runsOnce(fn),
+    )
+    if (missed !== undefined) throw new FndError('volume-unavailable', { detail: missed.reason })
+  }
+
+  /** Reports and follows the restarts. Returns the functions whose volume is unavailable. */
+  async #wait(
+    adminRequest: AdminRequest,
+    all: readonly Fn[],
+    restart: RestartRequest | undefined,
+  ): Promise<AwaitedFiles['unavailable']> {
+    const { state, clock } = this.#cluster
+    const ids = this.#withWantedFiles(all).map(({ id }) => id)
+    if (ids.length === 0) return []
+    const { restarted, unavailable } = await this.#volumes.waitForFiles(ids, restart)
+    for (const { id, appId, name } of restarted) {
+      const path = `${state.app(appId)?.name}/${name}`
+      const message = `${path} restarts, because its mounted files have changed`
+      adminRequest.addNotice(notice('files-changed', message))
+      const command = { type: 'fn.restart', id, atMs: clock.nowMs(), stopsFirst: false } as const
+      await adminRequest.record(describeCommand(state, command), 'fn.restart')
+    }
+    adminRequest.rollouts.includeInCheck(restarted.map(({ id }) => id))
+    await adminRequest.rollouts.followEarlier(restarted)
+    return unavailable
+  }
+
+  #rolloutOf({ id }: Fn): Rollout | undefined {
+    return this.#cluster.store.routes.fnById(id)?.rollout
   }
 
   #fnsOf(appId: string): Fn[] {
@@ -235,7 +263,7 @@ export class WantedFilesControl {
 function explainAsStored(error: unknown): never {
   if (!(error instanceof FndError)) throw error
   const message =
-    `The change is stored, but its mounted files are not applied: ${error.message}; ` +
-    'when that is repaired, fnd restart applies them'
+    `The change is stored, but its mounted files are not applied yet: ${error.message}; ` +
+    'fnd applies them by itself as soon as it can'
   throw new FndError(error.code, { message })
 }

@@ -52,13 +52,14 @@ export function versionsApi(deps: VersionDeps): RouteHandlers {
       const step = { type: 'fn.traffic', id: fn.id, atMs, shares } as const
       const whole = shares.find(({ percent }) => percent === 100)
       const secrets = whole && secretsStepOf(state, fn, whole.version, atMs)
-      const command: Command = secrets
-        ? { type: 'batch', commands: [step, secrets, secretNamesStepOf(fn, secrets)] }
-        : step
+      const files = whole ? deps.wantedFiles.planSwitch(fn, whole.version) : []
+      const added = [...(secrets ? [secrets, secretNamesStepOf(fn, secrets)] : []), ...files]
+      const command: Command =
+        added.length > 0 ? { type: 'batch', commands: [step, ...added] } : step
       const adminRequest = deps.guard.adminRequestOf(request)
       const outcome = await adminRequest.propose(command)
       if (!outcome.ok) throw new FndError(outcome.code)
-      await deps.wantedFiles.afterSwitch(adminRequest, fn)
+      if (files.length > 0) await deps.wantedFiles.waitForRollback(adminRequest, fn.appId)
       return list(requireFn(state, fn.id), request)
     },
   }

@@ -62,7 +62,7 @@ export async function commitProject(
   const plan = await proposePlan(deps, () => new Plan(deps, input, { servesHttp, ids, trials }))
   await recordSources(deps, input)
   await recordCompletion(deps, input)
-  await deps.wantedFiles.afterDeploy(deps.adminRequest, plan.fns)
+  await deps.wantedFiles.waitForStep(deps.adminRequest, plan.fns)
   await addNewSubfolders(deps, plan.fns)
   if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
   if (plan.changedFns.length === 0) await deps.adminRequest.reviewUnchanged(plan.app.id)

@@ -6,10 +6,21 @@
  * state machine calls these functions, so changing their results needs a new command version.
  */
 
+import { assert } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
 import type { Fn } from '../objects.ts'
 
 export const wantedFilesSince = 12
+
+/** Asks the home, once, to restart the services whose files have changed since their start. */
+export type RestartRequest = is.Infer<typeof isRestartRequest>
+export const isRestartRequest = is.object({
+  id: is.text,
+  /** By default, these are all services that mount the volume. */
+  services: is.optional(is.array(is.text)),
+  /** Leaves out a service whose files have changed back to those that it started with. */
+  onlyIfDifferent: is.optional(is.boolean),
+})
 
 /** The files that one mount of a service brings to a named volume. */
 export type FileSource = is.Infer<typeof isFileSource>
@@ -24,6 +35,8 @@ export const isFileSource = is.object({
   bundle: is.text,
   /** The paths below the mount point that are ignored, or that other mounts hide. */
   covered: is.array(is.text),
+  /** Set when files go back. It is no part of the source's identity, and 0.9.0 only stores it. */
+  restart: is.optional(isRestartRequest),
 })
 
 /** The sources of all synced volumes of an app. */
@@ -122,15 +135,19 @@ export function filesAfterStep(wanted: WantedFiles, step: DeployStep): FileSourc
     )
     return staying.includes(source.service) && !isReplaced
   }
-  // Sources that have no older one ahead of them stay in place, so that a repeat changes nothing.
+  // The deploy's sources at the head of the list keep their order, so a repeat changes nothing.
   const firstOlder = wanted.findIndex(source => !includesAll(deployed, [source]))
   const ahead = firstOlder < 0 ? wanted : wanted.slice(0, firstOlder)
   const behind = wanted.slice(ahead.length).filter(source => !includesAll(needed, [source]))
-  return [
+  const result = [
     ...needed.filter(source => !includesAll(ahead, [source])),
     ...ahead,
     ...behind.filter(source => includesAll(deployed, [source]) || stays(source)),
   ]
+  const older = result.findIndex(source => !includesAll(deployed, [source]))
+  const deciding = older < 0 ? result : result.slice(0, older)
+  assert(includesAll(deciding, mounted), 'no older files come before those of the step')
+  return withRestart(result, undefined)
 }
 
 /**
@@ -138,6 +155,19 @@ export function filesAfterStep(wanted: WantedFiles, step: DeployStep): FileSourc
  * service that switches to another version come first, as in a rollback or after a failed rollout.
  */
 export function filesAfterChange(
+  wanted: WantedFiles,
+  before: Service | undefined,
+  after: Service | undefined,
+): WantedFiles {
+  const result = withChange(wanted, before, after)
+  const { name } = after ?? before ?? {}
+  const ofOthers = (files: WantedFiles): WantedFiles => files.filter(one => one.service !== name)
+  assert(includesAll(result, after ? fileSourcesOf(after) : []), "a service's files are wanted")
+  assert(areSame(ofOthers(result), ofOthers(wanted)), 'other services keep their files and order')
+  return result
+}
+
+function withChange(
   wanted: WantedFiles,
   before: Service | undefined,
   after: Service | undefined,
@@ -190,6 +220,18 @@ export function filesAfterRollback(
   const isReplaced = (source: FileSource): boolean =>
     switched.some(one => one.service === source.service && isSamePlace(one, source))
   return [...switched, ...former.filter(source => !isReplaced(source))]
+}
+
+/** Replaces any earlier request, which must not restart a service on the files of a later deploy. */
+export function withRestart(
+  wanted: WantedFiles,
+  restart: RestartRequest | undefined,
+): FileSource[] {
+  return wanted.map(({ restart: _, ...source }) => ({ ...source, ...(restart && { restart }) }))
+}
+
+export function restartRequestOf(wanted: WantedFiles): RestartRequest | undefined {
+  return wanted.find(({ restart }) => restart !== undefined)?.restart
 }
 
 export function includesAll(wanted: WantedFiles, sources: WantedFiles): boolean {

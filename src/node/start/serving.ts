@@ -1,6 +1,6 @@
 /** The last phases of a start: the API, the ports for clients, and the first work. */
 
-import { putBackAfterCrash } from '../../api/deploy/after-crash.ts'
+import { takeBackAfterCrash } from '../../api/deploy/after-crash.ts'
 import { WantedFilesControl } from '../../api/deploy/wanted-files.ts'
 import { AdminPorts } from '../../api/listeners/ports.ts'
 import { contain, every } from '../../base/faults.ts'
@@ -57,19 +57,13 @@ export function openApi(opening: AsyncDisposableStack, node: Reporting): Api {
 }
 
 function finishInterruptedDeploys(node: Reporting): Disposable {
-  const { cluster, exec, processes, rollouts, log, catchUp } = node
+  const { cluster, exec, processes, log, catchUp } = node
   const wantedFiles = new WantedFilesControl(cluster, exec.volumes)
-  const deps = {
-    state: cluster.state,
-    deployLocks: processes.deployLocks,
-    wantedFiles,
-    rollouts,
-    log,
-  }
+  const deps = { state: cluster.state, deployLocks: processes.deployLocks, wantedFiles, log }
   const closed = new AbortController()
   const run = () =>
     contain({ operation: 'taking back mounted files' }, () =>
-      putBackAfterCrash(deps, closed.signal),
+      takeBackAfterCrash(deps, closed.signal),
     )
   // `NodeLifecycle` reports a failure to catch up.
   catchUp.current.then(

@@ -5,11 +5,11 @@ import { removeTree } from '../../exec/files/remove-tree.ts'
 import { finishFill } from '../mounting/filling.ts'
 import {
   applyProjectFiles,
-  findChangedMounts,
   findSyncWork,
-  needsRefresh,
+  inspectMounts,
   recheckConflicts,
-  refreshMounts,
+  recordRestarts,
+  updateMounts,
 } from '../sync/apply.ts'
 import { mergeUpload } from '../uploads/merge.ts'
 import { copyHeldDir } from './adopt.ts'
@@ -73,9 +73,9 @@ const tasks = {
   findSyncWork,
   recheckConflicts,
   applyProjectFiles,
-  needsRefresh,
-  refreshMounts,
-  findChangedMounts,
+  inspectMounts,
+  updateMounts,
+  recordRestarts,
   mergeUpload,
   findOwner,
   findLargest,

@@ -1,70 +1,59 @@
-/** Applies the changes of a project's files to a named volume. Runs in a thread. */
+/**
+ * Merges the wanted files into the mounts of a named volume. Runs in a thread.
+ *
+ * A mount is up to date if it has been merged with the wanted files, and with no others since.
+ * `merge` makes it so: `plan.ts` decides on each path, `write.ts` changes the files, and the
+ * `SyncState` records both. A start also sets owners and modes, which depend on its service.
+ */
 
-import { chmodSync, constants, copyFileSync, symlinkSync } from 'node:fs'
-import { join } from 'node:path'
-import { assert, FndError } from '../../base/errors.ts'
-import { parentOf } from '../../store/bundles/trees/entries.ts'
-import { Layout } from '../../store/bundles/trees/layout.ts'
+import { FndError } from '../../base/errors.ts'
 import { syncFileSystem } from '../disk/system.ts'
-import {
-  type Content,
-  decideChange,
-  defaultModeOf,
-  directory,
-  isFile,
-  isSame,
-  isVisible,
-  linkPrefix,
-} from './decide.ts'
+import { directory } from './decide.ts'
 import { applyOwners, type MountUsers } from './owners.ts'
+import { type Comparison, type MergePlan, planMerge } from './plan.ts'
 import {
   type FilesVersion,
   listWantedFiles,
   type MountPlace,
-  type View,
   type VolumePlace,
-  type WantedFile,
 } from './project-files.ts'
 import { openSyncState, resolveConflicts } from './recovery.ts'
-import { SyncState } from './state.ts'
+import { type ChangedMount, SyncState } from './state.ts'
 import { FileTree, setOwner } from './tree.ts'
+import { applyExecutableBit, makeDrafts, writeChanges } from './write.ts'
 
+/** The start of a process that has this mount. */
 export interface SyncRequest extends MountPlace {
   /** Changes with everything of the service that decides the owners and modes of the files. */
   readonly version: string
   readonly files: FilesVersion
+  /** The service runs already: fnd adopts its container, or starts a command beside it. */
+  readonly isRunning: boolean
 }
 
-/** The mounts with these keys get the files, although their services do not start. */
-export interface RefreshRequest extends VolumePlace {
+/** The mounts with these keys, whose services do not start. */
+export interface UpdateRequest extends VolumePlace {
   readonly keys: readonly string[]
   readonly files: FilesVersion
 }
 
-/** A mount whose files have changed since its service started. */
-export interface ChangedMount {
-  readonly key: string
-  /** False if the files have changed back. */
-  readonly differs: boolean
-}
-
-/** The comparison of one mount with the wanted files. */
-interface Sync extends VolumePlace, View {
-  readonly files: FilesVersion
-  readonly wanted: ReadonlyMap<string, WantedFile>
-  readonly state: SyncState
-  readonly tree: FileTree
+export interface Inspection {
+  readonly isUpToDate: boolean
+  /** Among all mounts of the volume. */
+  readonly changed: readonly ChangedMount[]
+  /** The last request for restarts that has been carried out. */
+  readonly restartId: string | undefined
 }
 
 /** Needs no freeze, because it changes nothing and reads none of the app's files. */
 export function findSyncWork(request: SyncRequest): 'apply' | 'recheck' | undefined {
-  const { source, subpath, key, version, files } = request
+  const { source, subpath, key, version, files, isRunning } = request
   const state = new SyncState(source)
-  const exists = new FileTree(source).statsOf(subpath) !== undefined
   const mount = state.mounts.get(key)
-  const hasFiles = files.id === undefined || (mount?.wantedId === files.id && !mount.hasChanged)
-  const isApplied = mount?.version === version && hasFiles
-  if (!exists || !isApplied || state.unfinished.changes.size > 0) return 'apply'
+  const exists = new FileTree(source).statsOf(subpath) !== undefined
+  if (!exists || !state.isUpToDate(key, files.id) || mount?.version !== version) return 'apply'
+  // The record must show that the service has now started with the present files.
+  if (mount.hasChanged && !isRunning && files.id !== undefined) return 'apply'
   return state.conflicts.size > 0 ? 'recheck' : undefined
 }
 
@@ -76,65 +65,74 @@ export function recheckConflicts({ source, scratch }: VolumePlace): void {
 
 /** Prepares a mount for the start of its service. */
 export function applyProjectFiles(request: SyncRequest, users: MountUsers): void {
-  const { source, subpath, covered, key, version, scratch, files } = request
+  const { source, subpath, covered, key, version, scratch, files, isRunning } = request
   const tree = new FileTree(source)
   const state = openSyncState(source, tree, files.sources[0]?.treesDir)
-  const sync = { ...request, state, tree, wanted: listWantedFiles(files, request) }
-  if (subpath === '' && sync.wanted.get('')?.content !== directory) {
+  const wanted = listWantedFiles(files, request)
+  if (subpath === '' && wanted.get('')?.content !== directory) {
     const detail = `the single file at ${users.target} needs a subpath in volume_options`
     throw new FndError('volume-refused', { detail })
   }
   state.invalidate(key)
-  const created = applyChanges(sync, () => setOwner(source, users.root))
-  const wanted = new Map(Array.from(sync.wanted, ([path, { content }]) => [path, content]))
-  const applied = applyOwners({ ...users, place: request, tree, state, wanted, created })
+  const comparison = { view: request, files, wanted, tree }
+  const created = merge(state, comparison, request, () => setOwner(source, users.root))
+  const contents = new Map(Array.from(wanted, ([path, { content }]) => [path, content]))
+  const owners = applyOwners({ ...users, place: request, tree, state, wanted: contents, created })
   state.invalidateModes(created)
+  state.setPrepared(key, { ...owners, version, subpath, covered }, isRunning)
+  state.setUpToDate(key, files.id)
   syncFileSystem(source)
-  const digest = state.digestOf(request)
-  state.mounts.set(key, { ...applied, version, wantedId: files.id, subpath, covered, digest })
   state.save(scratch)
 }
 
-/** Like `findSyncWork`, for `refreshMounts`. */
-export function needsRefresh({ source, keys, files }: Omit<RefreshRequest, 'scratch'>): boolean {
-  const { mounts, unfinished } = new SyncState(source)
-  const known = keys.flatMap(key => mounts.get(key) ?? [])
-  return known.some(one => one.wantedId !== files.id || unfinished.changes.size > 0)
+/** Needs no freeze, like `findSyncWork`. */
+export function inspectMounts(
+  request: Pick<UpdateRequest, 'source' | 'keys' | 'files'>,
+): Inspection {
+  const { source, keys, files } = request
+  const state = new SyncState(source)
+  const isUpToDate = keys.every(key => !state.mounts.has(key) || state.isUpToDate(key, files.id))
+  return { isUpToDate, changed: state.changedMounts, restartId: state.restartId }
 }
 
 /** Leaves out the mounts that have never been used, because their first start chooses owners. */
-export function refreshMounts(request: RefreshRequest): void {
+export function updateMounts(request: UpdateRequest): Pick<Inspection, 'changed'> {
   const { source, scratch, files } = request
   const tree = new FileTree(source)
   const state = openSyncState(source, tree, files.sources[0]?.treesDir)
   for (const key of request.keys) {
     const view = state.mounts.get(key)
     if (view === undefined || tree.statsOf(view.subpath) === undefined) continue
-    const { subpath, covered } = view
     const wanted = listWantedFiles(files, view)
-    const created = applyChanges({ ...request, subpath, covered, state, tree, wanted })
-    state.mounts.set(key, { ...(state.mounts.get(key) ?? view), wantedId: files.id })
-    state.invalidateModes(created)
+    state.invalidateModes(merge(state, { view, files, wanted, tree }, request))
+    state.setUpToDate(key, files.id)
     syncFileSystem(source)
     state.save(scratch)
   }
+  return { changed: state.changedMounts }
 }
 
-export function findChangedMounts(source: string): ChangedMount[] {
+export function recordRestarts(source: string, scratch: string, id: string): void {
   const state = new SyncState(source)
-  return [...state.mounts]
-    .map(([key, one]) => ({ key, differs: state.digestOf(one) !== one.digest, one }))
-    .flatMap(({ one, ...mount }) => (mount.differs || one.hasChanged ? mount : []))
+  state.restartId = id
+  if (state.mounts.size > 0) state.save(scratch)
 }
 
 /** Returns the paths that it has created. The caller flushes the files, and saves the state. */
-function applyChanges(sync: Sync, onNewVolume?: () => void): Set<string> {
-  const { state, tree, subpath, scratch, files } = sync
-  const changes = planChanges(sync)
+function merge(
+  state: SyncState,
+  comparison: Comparison,
+  { scratch, mounted }: VolumePlace,
+  onNewVolume?: () => void,
+): Set<string> {
+  const { view, files, wanted, tree } = comparison
+  const plan = planMerge(state, comparison)
+  const { changes } = plan
+  recordPlan(state, plan, comparison)
   // All copies are made first, so that a full disk leaves the volume as it was.
-  const drafts = makeDrafts(sync, changes)
+  const drafts = makeDrafts(files, changes, scratch)
   if (files.id !== undefined) state.expectFiles(files.id)
-  state.unfinished = { subpath, changes }
+  state.unfinished = { subpath: view.subpath, changes: new Map(changes) }
   if (changes.size > 0) {
     syncFileSystem(scratch)
     state.save(scratch)
@@ -144,128 +142,28 @@ function applyChanges(sync: Sync, onNewVolume?: () => void): Set<string> {
     onNewVolume?.()
   }
   const created = new Set(changes.keys().filter(path => path === '' || !tree.statsOf(path)))
+  const { removedFiles, blocked } = writeChanges(tree, changes, { drafts, mounted })
   state.forgetRemovals(created)
-  changeFiles(sync, drafts)
-  changes.clear()
+  state.addEvent({ kind: 'removed' }, removedFiles)
+  for (const [path, content] of changes) {
+    if (blocked.has(path)) state.conflicts.set(path, content)
+    else {
+      applyExecutableBit(tree, path, state.base.get(path)?.content, content)
+      state.setBase(path, content, wanted.get(path)?.subpaths)
+    }
+  }
+  state.unfinished.changes.clear()
   return created
 }
 
-/** Returns the project's changes to the paths that no service has changed, parents first. */
-function planChanges(sync: Sync): Map<string, Content> {
-  const { subpath, state, tree, files } = sync
-  // If the mounted file or folder was deleted, copy it anew, or there would be nothing to mount.
-  const isDeleted = tree.statsOf(subpath) === undefined
-  for (const path of state.base.keys())
-    if (isDeleted && isVisible(path, sync)) state.base.delete(path)
-  const isDecided = (path: string): boolean =>
-    isVisible(path, sync) && files.sources.some(one => isVisible(path, one))
-  for (const path of state.conflicts.keys()) if (isDecided(path)) state.conflicts.delete(path)
-  const changes = new Map<string, Content>()
-  const kept: string[] = []
-  for (const path of [...releaseDropped(sync), ...sync.wanted.keys()].sort()) {
-    const [base, { content: wanted, subpaths } = {}] = [
-      state.base.get(path)?.content,
-      sync.wanted.get(path),
-    ]
-    const isInNewDirectory = path !== '' && changes.get(parentOf(path)) === directory
-    const read = (): Content => (isInNewDirectory ? undefined : tree.contentOf(path))
-    const verdict = isSame(base, wanted)
-      ? 'agrees'
-      : decideChange({ base, wanted, present: read() })
-    if (verdict === 'keep') kept.push(path)
-    if (verdict === 'apply') changes.set(path, wanted)
-    else if (verdict === 'conflict') state.conflicts.set(path, wanted)
-    else if (base === undefined) state.setBase(path, wanted, subpaths, true)
-    else record(sync, path, wanted)
+/** Records the decisions on the paths whose content stays. */
+function recordPlan(state: SyncState, plan: MergePlan, { wanted, tree }: Comparison): void {
+  state.base = plan.base
+  state.conflicts = plan.conflicts
+  for (const path of plan.settled) {
+    const [base, file] = [state.base.get(path)?.content, wanted.get(path)]
+    applyExecutableBit(tree, path, base, file?.content)
+    state.setBase(path, file?.content, file?.subpaths, base === undefined)
   }
-  state.addEvent({ kind: 'kept' }, kept)
-  return changes
-}
-
-/**
- * Finds the paths that a source has brought and no longer has. Returns those to remove: no other
- * source has them, and no service had them before the project.
- */
-function releaseDropped(sync: Sync): string[] {
-  const { state, files, wanted } = sync
-  const dropped: string[] = []
-  for (const [path, entry] of state.base) {
-    if (!isVisible(path, sync)) continue
-    const bringing = wanted.get(path)?.subpaths
-    const hasDropped = (subpath: string): boolean =>
-      !bringing?.includes(subpath) &&
-      files.sources.some(one => one.subpath === subpath && isVisible(path, one))
-    const subpaths = entry.subpaths.filter(one => !hasDropped(one))
-    if (subpaths.length === entry.subpaths.length) continue
-    if (bringing !== undefined) state.base.set(path, { ...entry, subpaths })
-    else if (entry.isOfService) state.base.delete(path)
-    else dropped.push(path)
-  }
-  return dropped
-}
-
-/** Records that the volume has the project's version, and applies a changed executable bit. */
-function record(sync: Sync, path: string, wanted: Content): void {
-  const { state, tree } = sync
-  const base = state.base.get(path)?.content
-  state.setBase(path, wanted, sync.wanted.get(path)?.subpaths)
-  if (!isFile(base) || !isFile(wanted) || defaultModeOf(base) === defaultModeOf(wanted)) return
-  const stats = tree.statsOf(path)
-  if (!stats?.isFile()) return
-  const executable = defaultModeOf(wanted) & 0o111 & (stats.mode >> 2)
-  chmodSync(tree.fileOf(path), (stats.mode & 0o666) | executable)
-}
-
-function makeDrafts(
-  { files, scratch }: Sync,
-  changes: ReadonlyMap<string, Content>,
-): Map<string, string> {
-  const [first] = files.sources
-  assert(first !== undefined, 'a version has a source')
-  const layout = new Layout(first.treesDir)
-  const drafts = new Map<string, string>()
-  for (const [path, content] of changes) {
-    if (content === undefined || content === directory) continue
-    const draft = join(scratch, crypto.randomUUID())
-    if (content.startsWith(linkPrefix)) symlinkSync(content.slice(linkPrefix.length), draft)
-    else copyFileSync(layout.object(content), draft, constants.COPYFILE_FICLONE)
-    drafts.set(path, draft)
-  }
-  return drafts
-}
-
-function changeFiles(sync: Sync, drafts: ReadonlyMap<string, string>): void {
-  const { state, tree, mounted } = sync
-  const changes = [...state.unfinished.changes]
-  const removed = changes.flatMap(([path, wanted]) => (wanted === undefined ? path : []))
-  const removedFiles = removed.filter(path => !tree.isDirectory(path))
-  for (const path of removed.toReversed()) {
-    // A container that mounts the path would go on writing to the deleted file.
-    if (!mounted.includes(path)) tree.remove(path)
-    state.setBase(path, undefined)
-  }
-  state.addEvent({ kind: 'removed' }, removedFiles)
-  for (const [path, wanted] of changes) {
-    if (wanted === undefined) continue
-    const draft = drafts.get(path)
-    const changesKind = tree.isDirectory(path) !== (wanted === directory)
-    if (changesKind && !tree.remove(path)) {
-      state.conflicts.set(path, wanted)
-      continue
-    }
-    if (draft === undefined) tree.makeDirectory(path)
-    else {
-      inheritAccess(tree, draft, path, wanted)
-      tree.put(draft, path, mounted.includes(path))
-    }
-    record(sync, path, wanted)
-  }
-}
-
-/** Keeps the owner and mode of a replaced file, which an entry point may set only once. */
-function inheritAccess(tree: FileTree, draft: string, path: string, content: string): void {
-  const replaced = tree.statsOf(path)
-  setOwner(draft, replaced ?? tree.makeDirectory(parentOf(path)))
-  if (isFile(content))
-    chmodSync(draft, replaced?.isFile() ? replaced.mode & 0o777 : defaultModeOf(content))
+  state.addEvent({ kind: 'kept' }, plan.kept)
 }

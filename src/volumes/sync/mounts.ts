@@ -119,6 +119,7 @@ export async function syncProjectFiles(
     files: await findFilesToStartWith(cluster, spec.appId, mount.name, { own, isUnstored }),
     // The key changes with a deploy, a rollback and `fnd restart`, but not with a crash or a move.
     version: [spec.lastingKey, image.id].join(),
+    isRunning: gate.isUsedBy(spec.fnName),
   }
   const work = await dirs.run('findSyncWork', request)
   if (work === undefined) return

@@ -32,9 +32,9 @@ const isContents = is.array(is.tuple(isPath, is.nullable(is.text)))
 
 export type AppliedMount = is.Infer<typeof isAppliedMount>
 const isAppliedMount = is.object({
-  /** Changes with the service's files, and with everything else that decides their result. */
+  /** The version of the service for which owners and modes were set, or `''` to set them again. */
   version: is.text,
-  /** The id of the wanted files that the mount is known to show. 0.8.0 has not recorded it. */
+  /** The id of the wanted files that the mount shows. See `isUpToDate`. */
   wantedId: is.optional(is.text),
   /** The user that writes through the mount, as the container sees it. */
   uid: is.count,
@@ -45,7 +45,7 @@ const isAppliedMount = is.object({
   readers: is.array(is.tuple(isPath, is.count)),
   subpath: is.text,
   covered: is.array(is.text),
-  /** The result of `digestOf` when its service last started. */
+  /** The digest of its files when its service last started. See `changedMounts`. */
   digest: is.text,
   /** Its files have changed since then, even if they have changed back. */
   hasChanged: is.optional(is.boolean),
@@ -56,7 +56,17 @@ const isBody = is.object({
   base: is.array(is.tuple(isPath, is.text, is.array(is.text), is.boolean)),
   conflicts: isContents,
   unfinished: is.object({ subpath: is.text, changes: isContents }),
+  restartId: is.optional(is.text),
 })
+
+/** A mount whose files have changed since its service started. */
+export interface ChangedMount {
+  readonly key: string
+  /** False if the files have changed back. */
+  readonly differs: boolean
+}
+
+type PreparedMount = Omit<AppliedMount, 'wantedId' | 'digest' | 'hasChanged'>
 
 export interface BaseEntry {
   readonly content: string
@@ -90,14 +100,16 @@ export function readSyncReport(source: string): SyncReport | undefined {
 export class SyncState {
   /** By service and mount point. */
   readonly mounts = new Map<string, AppliedMount>()
-  readonly base = new Map<string, BaseEntry>()
+  base = new Map<string, BaseEntry>()
   /** The project's content at each path where a service's version was kept. */
-  readonly conflicts = new Map<string, Content>()
+  conflicts = new Map<string, Content>()
   /**
    * Saved before the files change, so that after a crash the changes are not mistaken for a
    * service's writes.
    */
   unfinished = { subpath: '', changes: new Map<string, Content>() }
+  /** The last `RestartRequest` that the home has carried out. */
+  restartId: string | undefined
   readonly #file: string
   #events: readonly SyncEvent[] = []
 
@@ -112,6 +124,7 @@ export class SyncState {
       throw new FndError('volume-failed', { detail })
     }
     this.#events = report.events
+    this.restartId = body.restartId
     for (const [key, mount] of body.mounts) this.mounts.set(key, mount)
     for (const [path, content, subpaths, isOfService] of body.base)
       this.base.set(path, { content, subpaths, isOfService })
@@ -133,8 +146,41 @@ export class SyncState {
     this.conflicts.delete(path)
   }
 
+  /**
+   * Whether the mount has been merged with the wanted files of this id, and nothing else since. The
+   * id is undefined for an app without stored wanted files, where any finished merge counts.
+   */
+  isUpToDate(key: string, id: string | undefined): boolean {
+    const mount = this.mounts.get(key)
+    if (mount === undefined || this.unfinished.changes.size > 0) return false
+    return id === undefined || mount.wantedId === id
+  }
+
+  setUpToDate(key: string, id: string | undefined): void {
+    const mount = this.mounts.get(key)
+    if (mount !== undefined) this.mounts.set(key, { ...mount, wantedId: id })
+  }
+
+  /** Call it before merging the files with this id, which may change what other mounts show. */
+  expectFiles(id: string): void {
+    for (const [key, mount] of this.mounts) if (mount.wantedId !== id) this.setUpToDate(key, '')
+  }
+
+  /** A service that is running already has not read the present files, whatever else starts. */
+  setPrepared(key: string, mount: PreparedMount, isRunning: boolean): void {
+    const { digest = this.#digestOf(mount), hasChanged } = (isRunning && this.mounts.get(key)) || {}
+    this.mounts.set(key, { ...mount, digest, hasChanged })
+  }
+
+  get changedMounts(): ChangedMount[] {
+    return [...this.mounts].flatMap(([key, mount]) => {
+      const differs = this.#digestOf(mount) !== mount.digest
+      return differs || mount.hasChanged ? { key, differs } : []
+    })
+  }
+
   /** Identifies the version of the project's files that a mount shows. */
-  digestOf(mount: Pick<AppliedMount, 'subpath' | 'covered'>): string {
+  #digestOf(mount: Pick<AppliedMount, 'subpath' | 'covered'>): string {
     let sum = 0n
     for (const [path, { content, subpaths, isOfService }] of this.base) {
       if (isOfService || !subpaths.includes(mount.subpath) || !isVisible(path, mount)) continue
@@ -144,16 +190,10 @@ export class SyncState {
     return sum.toString(16)
   }
 
-  /** Makes the next start with this mount compare all its files again. */
+  /** Makes the next start with this mount set its owners and modes again. */
   invalidate(key: string): void {
     const mount = this.mounts.get(key)
     if (mount !== undefined) this.mounts.set(key, { ...mount, version: '' })
-  }
-
-  /** Call it before applying the files with this id, which may change what other mounts show. */
-  expectFiles(id: string): void {
-    for (const [key, mount] of this.mounts)
-      if (mount.wantedId !== id) this.mounts.set(key, { ...mount, wantedId: '' })
   }
 
   /** Makes the services that state modes for these new files apply them at their next start. */
@@ -177,7 +217,7 @@ export class SyncState {
 
   /** The draft is written in `scratch`, so that no snapshot has it. */
   save(scratch: string): void {
-    const overridden = [...this.mounts].filter(([, one]) => this.digestOf(one) !== one.digest)
+    const overridden = [...this.mounts].filter(([, one]) => this.#digestOf(one) !== one.digest)
     for (const [key, one] of overridden) this.mounts.set(key, { ...one, hasChanged: true })
     const report: SyncReport = {
       conflicts: listOf([...this.conflicts.keys()]),
@@ -194,6 +234,7 @@ export class SyncState {
       ]),
       conflicts: [...this.conflicts],
       unfinished: { ...this.unfinished, changes: [...this.unfinished.changes] },
+      restartId: this.restartId,
     }
     const draft = join(scratch, 'state')
     writeFileSync(draft, `${JSON.stringify(report)}\n${JSON.stringify(body)}`, { mode: 0o600 })

@@ -85,6 +85,19 @@ test('running services get the wanted files, and those whose files have changed 
   expect(volume.refresh('web').map(({ key }) => key)).toEqual(['job'])
 })
 
+test('the adoption of a running container does not count as its start', () => {
+  using volume = new SyncedVolume()
+  volume.start({ a: '1' })
+  volume.want({ a: '2' })
+  volume.restart({}, { isRunning: true })
+  expect([volume.read(), volume.overridden]).toEqual([{ a: '2' }, ['web']])
+  volume.want({ a: '1' })
+  volume.restart({}, { isRunning: true })
+  expect(volume.refresh('web')).toEqual([{ key: 'web', differs: false }])
+  volume.restart()
+  expect(volume.refresh('web')).toEqual([])
+})
+
 test('a private file that comes back gets its mode at the next start of its service', () => {
   using volume = new SyncedVolume()
   const options = { permissions: [{ path: '/site/key', mode: 0o600 }] }

@@ -5,11 +5,10 @@ import { join } from 'node:path'
 import { buildIndex, completeEntries, objectId } from '../../../src/store/bundles/trees/entries.ts'
 import {
   applyProjectFiles,
-  findChangedMounts,
   findSyncWork,
-  needsRefresh,
+  inspectMounts,
   recheckConflicts,
-  refreshMounts,
+  updateMounts,
 } from '../../../src/volumes/sync/apply.ts'
 import type { MountUsers } from '../../../src/volumes/sync/owners.ts'
 import type { FilesVersion, MountPlace } from '../../../src/volumes/sync/project-files.ts'
@@ -45,8 +44,8 @@ export class SyncedVolume {
   /** Does what is done for the mounts of services that keep running. */
   refresh(...keys: string[]) {
     const request = { ...this.#placeOf({}), keys, files: this.#files }
-    if (needsRefresh(request)) refreshMounts(request)
-    return findChangedMounts(this.source)
+    if (!inspectMounts(request).isUpToDate) updateMounts(request)
+    return inspectMounts(request).changed
   }
 
   get #files() {
@@ -54,9 +53,9 @@ export class SyncedVolume {
   }
 
   /** Does what any start of a service does. */
-  restart(options: Partial<MountPlace & MountUsers> = {}) {
+  restart(options: Partial<MountPlace & MountUsers> = {}, { isRunning = false } = {}) {
     const version = JSON.stringify(options)
-    const request = { ...this.#placeOf(options), files: this.#files, version }
+    const request = { ...this.#placeOf(options), files: this.#files, version, isRunning }
     const root = { uid: 0, gid: 0 }
     const users = { root, user: root, permissions: [], target: '/site', isReadOnly: false }
     const work = findSyncWork(request)
