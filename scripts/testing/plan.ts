@@ -277,6 +277,8 @@ export const unbatchedFiles: readonly string[] = [
  * tests, and so in CI when their folder has changed.
  */
 export const costlyFiles: readonly string[] = [
+  'test/deploy/live/broken-pages.test.ts',
+  'test/deploy/live/crashes.test.ts',
   'test/deploy/service-wording.test.ts',
   'test/exec/docker/formats-hot.test.ts',
   'test/exec/process/process.test.ts',

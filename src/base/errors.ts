@@ -27,7 +27,7 @@ export interface StartFailure {
   /** The last of the service's stdout and stderr. */
   readonly output: string
   readonly exit_code?: number
-  /** The status of the response from the health path. */
+  /** The status of the response from the health path, or from `/`. */
   readonly status?: number
   readonly runtime?: string
   /** The TCP ports that its image exposes. */

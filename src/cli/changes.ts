@@ -4,9 +4,9 @@
  */
 import type { InputOf } from '../wire/client.ts'
 import type { ResultOf, RouteKey } from '../wire/routes.ts'
+import { prepareAppCheck } from './checks/app-check.ts'
 import type { RouteResponse } from './client.ts'
 import { followRollouts, type StartedRollouts } from './rollouts.ts'
-import { checkServices, type Expectation } from './service-states.ts'
 import type { Session } from './session.ts'
 
 /** What a stored change has set off. */
@@ -54,19 +54,25 @@ export async function changeAndFollow<Key extends RouteKey>(
   return { ...change, result }
 }
 
-/** Like `changeAndFollow`, and then checks the services. */
+/** Like `changeAndFollow`, and then checks the app if the change has restarted anything. */
 export async function changeAndWait<Key extends RouteKey>(
   session: Session,
   key: Key,
   input: InputOf<Key>,
-  expectation: Expectation = 'stored',
 ): Promise<ResultOf<Key>> {
-  const { result, changed } = await changeAndFollow(session, key, input)
-  await checkServices(session, changed, expectation)
+  const checkApp = await prepareAppCheck(session, await appIdOf(session, input))
+  const { result, changed, rollouts } = await changeAndFollow(session, key, input)
+  if (changed.length > 0 || rollouts !== undefined) await checkApp(changed, 'stored')
   return result
 }
 
-/** Stops or starts the functions in this order. Returns the ids to pass to `checkServices`. */
+async function appIdOf({ client }: Session, input: object): Promise<string | undefined> {
+  if ('app_id' in input) return String(input.app_id)
+  if (!('fn_id' in input)) return undefined
+  return (await client.request('GET /v2/fns/:fn_id', { fn_id: String(input.fn_id) })).app_id
+}
+
+/** Stops or starts the functions in this order. Returns the ids to check afterwards. */
 export async function switchFns(
   session: Session,
   verb: 'stop' | 'start' | 'resume',

@@ -3,6 +3,7 @@
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
 import { commandWaitText } from '../model/deploys/rollout-text.ts'
+import { brokenRootHintFor } from '../model/services/start-failure.ts'
 import type { RolloutList, RolloutStatus, RootError } from '../wire/versions.ts'
 import type { FndClient } from './client.ts'
 import { reportOf, rootWarning, runOnceHint } from './deploy/commit/start-failure.ts'
@@ -266,9 +267,10 @@ function throwIfFailed(all: readonly FailedRollout[]): void {
     ? `; if it lacks a secret: fnd secrets set ${shellWord(path)} NAME`
     : ''
   const exitHint = first.failure?.reason === 'exit code 0' ? `; ${runOnceHint}` : ''
+  const rootHint = brokenRootHintFor(first.failure?.reason ?? '')?.replace(/^/, '; ') ?? ''
   const rollbackHint = rollbackHints(all)
     .map(text => `; ${text}`)
     .join('')
-  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${rollbackHint}${healthHint}${secretHint}${exitHint}`
+  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${rollbackHint}${healthHint}${rootHint}${secretHint}${exitHint}`
   throw new CliError('failed', lines.join('\n'), { hint, failedFn: path })
 }

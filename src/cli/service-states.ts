@@ -35,23 +35,27 @@ const memberWaitMs = 10_000
 export async function listServices(
   client: FndClient,
   fnIds?: readonly string[],
-  { isAfterChange = false } = {},
 ): Promise<readonly WireService[]> {
-  const consistency = isAfterChange ? undefined : 'local'
-  const query = { fn_ids: fnIds?.join(), consistency }
+  const query = { fn_ids: fnIds?.join(), consistency: 'local' }
   return (await client.request('GET /fnd/v1/services', { query })).items
 }
 
-/** Waits until the services have settled. Throws `CliError` if the expectation is not met. */
+export function skipsChecks({ flags: { wait, check, stopFirst } }: Session): boolean {
+  return wait === false || check === false || stopFirst === true
+}
+
+/**
+ * Waits until the services have settled. Throws `CliError` if the expectation is not met. A command
+ * that restarts something ends with the `AppCheck`, which includes this.
+ */
 export async function checkServices(
   session: Session,
   fnIds: readonly string[],
   expectation: Expectation,
   { waitsForMembers = false } = {},
 ): Promise<void> {
-  const { client, terminal, flags } = session
-  const { wait, check, stopFirst } = flags
-  if (fnIds.length === 0 || wait === false || check === false || stopFirst) return
+  const { client, terminal } = session
+  if (fnIds.length === 0 || skipsChecks(session)) return
   using _ = terminal.interrupts.explain(() => 'the change is stored; fnd status shows its result')
   const services = await waitUntilSettled(
     client,
@@ -115,7 +119,7 @@ async function waitUntilSettled(
   const startedMs = performance.now()
   const shown = new Set<string>()
   for (;;) {
-    const services = await poll(client, fnIds)
+    const services = await pollServices(client, { fn_ids: fnIds.join() })
     const passedMs = performance.now() - startedMs
     const mayPass = ({ state }: WireService) =>
       passedMs < recheckMs && ['waiting', 'down', 'unknown'].includes(state)
@@ -135,10 +139,14 @@ async function waitUntilSettled(
   }
 }
 
-async function poll(client: FndClient, fnIds: readonly string[]): Promise<readonly WireService[]> {
+/** Reads the states after a change, and outlasts a short outage of the server. */
+export async function pollServices(
+  client: FndClient,
+  query: Readonly<Record<string, string>>,
+): Promise<readonly WireService[]> {
   for (const untilMs = performance.now() + outageMsMax; ; await Bun.sleep(pollMsMax)) {
     try {
-      return await listServices(client, fnIds, { isAfterChange: true })
+      return (await client.request('GET /fnd/v1/services', { query })).items
     } catch (error) {
       if (!(error instanceof CliError)) throw error
       if (performance.now() < untilMs) continue

@@ -55,6 +55,7 @@ const trialMethod = new PeerMethod('fn.trial', {
       fn: isPlannedFn,
       hosts: is.optional(is.array(is.text)),
       siblings: is.optional(is.array(is.text)),
+      isCompared: is.optional(is.boolean),
     }),
   ),
   response: inHead(isOutcome),
@@ -91,15 +92,15 @@ export function openTrials(
     const hash = /^bundle:(.*)/.exec(fn.image)?.[1]
     return hash === undefined ? imageServiceOf(fn) : (await replicator.ensure(hash)).manifest
   }
-  const tryStart: TryStart = async (app, fn, hosts, siblings) => {
+  const tryStart: TryStart = async (app, fn, hosts, siblings, isCompared) => {
     const manifest = await manifestOf(fn)
     if (manifest?.kind === 'static') return { servesHttp: true }
     if (manifest === undefined) return tryFunctionImage(app, fn)
     const spec = exec.specs.of({ app, fn })
     const [node = selfId] = (await nodesFor(spec)) ?? []
-    const start = () => tryAt(node, app, fn, hosts, siblings).then(trialOf)
+    const start = () => tryAt(node, app, fn, hosts, siblings, isCompared).then(trialOf)
     if (manifest.kind !== 'service')
-      return node === selfId ? exec.tryStart(app, fn, hosts, siblings) : start()
+      return node === selfId ? exec.tryStart(app, fn, hosts, siblings, isCompared) : start()
     if (manifest.processes.web === undefined) return { servesHttp: false }
     return postponeTrial(spec) ?? withRuntime(fn, start())
   }
@@ -161,12 +162,17 @@ function shareTrials(
       return { code: error.code, detail: error.detail ?? '', failure: error.failure }
     }
   }
-  const tryAt = async (node: number, ...[app, fn, hosts, siblings]: Parameters<TryStart>) => {
-    if (node === selfId) return tryHere(app, fn, hosts, siblings)
-    return trialMethod.call(peers, node, { app, fn, hosts, siblings })
+  const tryAt = async (
+    node: number,
+    ...[app, fn, hosts, siblings, isCompared]: Parameters<TryStart>
+  ) => {
+    if (node === selfId) return tryHere(app, fn, hosts, siblings, isCompared)
+    return trialMethod.call(peers, node, { app, fn, hosts, siblings, isCompared })
   }
   handlers.register({
-    calls: trialMethod.serve(({ app, fn, hosts, siblings }) => tryHere(app, fn, hosts, siblings)),
+    calls: trialMethod.serve(({ app, fn, hosts, siblings, isCompared }) =>
+      tryHere(app, fn, hosts, siblings, isCompared),
+    ),
   })
   return tryAt
 }

@@ -142,8 +142,18 @@ export interface StartSpec extends FnSpec {
    */
   readonly onCompleted?: (() => void) | undefined
   readonly checkOwner?: CheckOwner | undefined
+  /** Set if the start of a web service without a health path is to replace another version. */
+  readonly formerVersion?: FormerVersion | undefined
   /** Called again and again while a check has no response, and with undefined when it has ended. */
   readonly onUnanswered?: ((check: UnansweredCheck | undefined) => void) | undefined
+}
+
+/** The version of a web service that a start is to replace. */
+export interface FormerVersion {
+  /** The status with which it responds to `GET /`; undefined if that is unknown. */
+  status(): Promise<number | undefined>
+  /** Whether the change may yet reach other services of the app, which the new version may need. */
+  awaitsSiblings(): boolean
 }
 
 /** The request that checks the start of a web process, which listens but has not responded. */
@@ -260,6 +270,8 @@ export interface Instance {
   recheck?(callTimeoutMs: number): void
   /** Whether the instance passes its health check within this time. Never rejects. */
   responds?(withinMs: number): Promise<boolean>
+  /** Returns the status of that check, or undefined without a response in time. Never rejects. */
+  sendCheck?(withinMs: number): Promise<number | undefined>
   /** For a service in a container: the beginning and the end of what it has printed. */
   output?(): string
   /** Settles when every process of the instance is gone. Never rejects. */

@@ -53,6 +53,7 @@ import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings, stopTimeoutMsOf } from '../model/settings/settings.ts'
 import type { AppNetworks } from '../network/app-networks.ts'
 import type { LazyPorts } from '../ports/lazy-ports.ts'
+import { CheckStatuses } from '../rollout/check-statuses.ts'
 import { ServiceOrder } from '../rollout/order.ts'
 import { Predecessors } from '../rollout/predecessors.ts'
 import { type ListStarts, shareStarts } from '../rollout/waiting-starts.ts'
@@ -84,6 +85,7 @@ export interface ExecNodeDeps {
 
 export interface ExecNode extends ExecParts, AsyncDisposable {
   readonly listStarts: ListStarts
+  readonly checkStatuses: CheckStatuses
   readonly volumes: LazyVolumes
   readonly output: CallOutput
   /** The ids and names that a function's output is stored under; undefined if it is deleted. */
@@ -179,6 +181,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       log,
     }),
   )
+  const checkStatuses: CheckStatuses = new CheckStatuses(cluster, () => exec)
   const steps = startStepsOf({
     bundles: replicator,
     memory: () => runner.memory,
@@ -191,6 +194,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     ownUrlFor: async ({ image }) =>
       (await deps.ownUrls)?.[driver.takes(image) ? 'process' : 'container'],
     siteOf: (spec, hosts) => siteOf(spec, store, config, hosts),
+    formerVersionOf: (spec, isCompared) => checkStatuses.formerVersionOf(spec, isCompared),
     decryptSecrets: spec => envWithSecrets(spec, secrets),
     connectRedis: spec => deps.redis.connect(spec),
     connectPorts: spec => deps.ports.connect(spec),
@@ -318,6 +322,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const exec: ExecNode = {
     order,
     listStarts,
+    checkStatuses,
     starter,
     newId,
     staysRunning,
@@ -337,7 +342,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     cores,
     legacyCounts,
     probe,
-    async tryStart(app, fn, hosts, siblings = []) {
+    async tryStart(app, fn, hosts, siblings = [], isCompared = false) {
       const spec = specs.of({ app, fn })
       const postponed = postponeTrial(spec)
       if (postponed !== undefined) return postponed
@@ -351,7 +356,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
       if (isPinnedFunction && runner.pool.holdingOf(spec.key).ready > 0)
         return { servesHttp: false }
       const trialDeps = { starter, newId, memory, kept: keptTrials }
-      const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount }, trialDeps)
+      const start = (mount?: VolumeMount) => tryStart({ spec, hosts, mount, isCompared }, trialDeps)
       using _app = deps.networks().hostAccess.plan(app)
       using _names = deps.networks().planNames(app.id, siblings)
       return await (spec.volume ? volumes.tryOnCopy(spec, start) : start()).catch(error => {

@@ -100,7 +100,10 @@ export function openRollouts(deps: RolloutsDeps): RolloutsNode {
     }
   }
   const rootErrors = trackRootErrors(cluster)
-  exec.instanceWatch.onFirstResponse = rootErrors.record
+  exec.instanceWatch.onFirstResponse = (spec, status) => {
+    rootErrors.record(spec, status)
+    exec.checkStatuses.record(spec, status)
+  }
   exec.instanceWatch.onStartFailed = (spec, error) => standbys.onStartFailed(spec, error)
   cluster.problems.add(() => warmUp.warnings())
   cluster.problems.add(() => noRoomWarnings(kept.withoutRoom()))

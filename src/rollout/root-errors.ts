@@ -1,6 +1,6 @@
 /**
- * Remembers the services whose new instance responded to `GET /` with 5xx. Without a health path
- * that fails no rollout, so the command that made the change warns of it.
+ * Remembers the services whose new instance responded to `GET /` with 5xx. That fails no start
+ * unless a former version did better, so the command that made the change warns of it.
  */
 import * as is from '../base/shape.ts'
 import { inBody, inHead } from '../cluster/link/formats.ts'

@@ -104,9 +104,12 @@ export class InstanceHistory {
     this.hasFailed = true
   }
 
-  /** After `fnd stop`, earlier failures must not be taken for the result of the next start. */
-  forgetFailures(): void {
-    this.#versions.clear()
+  /**
+   * Earlier failures must not be taken for the result of a start that somebody has asked for. Those
+   * of `keptKey` stay, because its instances go on running.
+   */
+  forgetFailures(keptKey?: string): void {
+    for (const key of this.#versions.keys()) if (key !== keptKey) this.#versions.delete(key)
     this.#failedStarts = undefined
   }
 

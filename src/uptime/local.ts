@@ -7,6 +7,7 @@ import type { FnSpec } from '../exec/driver.ts'
 import type { InstanceEvent } from '../exec/observers.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { RecentTrials } from '../model/deploys/recent-trials.ts'
+import { withoutRollout } from '../model/deploys/rollout.ts'
 import { quotaMbOf } from '../model/memory-quota.ts'
 import { hasPrivatePorts } from '../model/network/private-ports.ts'
 import type { App, Fn } from '../model/objects.ts'
@@ -98,6 +99,19 @@ export class LocalServices {
     this.#unstartedKeys.set(fn.id, key)
   }
 
+  /** For a function that starts anew, because its volume has been restored, written or moved. */
+  forgetFailures(fnId: string): void {
+    this.#histories.get(fnId)?.forgetFailures()
+  }
+
+  /** A rollout may return to a version that has run here before. */
+  #forgetBeforeRollout(route: FnRoute): void {
+    const { specs } = this.#deps.exec
+    const { key } = specs.of(route)
+    const isReplaced = key !== specs.of(withoutRollout(route)).key
+    this.#histories.get(route.fn.id)?.forgetFailures(isReplaced ? key : undefined)
+  }
+
   restartsOf(fnId: string): ReturnType<InstanceHistory['restarts']> {
     const history = this.#histories.get(fnId) ?? new InstanceHistory()
     return history.restarts(this.#deps.cluster.clock.monotonicMs())
@@ -171,6 +185,7 @@ export class LocalServices {
     }
     this.#applyFailedTrial(after)
     if (isStopped(after.fn) || isFinished(after.fn)) return history?.forgetFailures()
+    if (after.rollout && after.rollout.id !== before?.rollout?.id) this.#forgetBeforeRollout(after)
     if (history !== undefined) this.#firstStarts.check(fnId)
     const isDue = isStopped(before?.fn)
       ? nextNodeOf(after) === cluster.nodeId

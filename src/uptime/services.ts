@@ -11,6 +11,7 @@ import { worstFirst } from '../model/services/state.ts'
 import { stoppedMsOf } from '../model/services/stopped.ts'
 import type { LazyPorts } from '../ports/lazy-ports.ts'
 import type { Processes } from '../processes/open.ts'
+import type { CheckStatuses } from '../rollout/check-statuses.ts'
 import { hasServiceState, isKeptWarm } from '../rollout/kept.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
@@ -24,8 +25,15 @@ import { type ReadUsage, shareUsage } from './usage.ts'
 
 export interface ServiceStatesDeps extends LocalDeps {
   readonly processes: Pick<Processes, 'countsOf' | 'report'>
+  readonly checks: Pick<CheckStatuses, 'send'>
   readonly ports: Pick<LazyPorts, 'isPrimary'>
   readonly volumes: Pick<LazyVolumes, 'homeOf' | 'failureOf' | 'homeSilentMs'>
+}
+
+interface ListOptions {
+  readonly appId?: string | undefined
+  /** Adds the status with which each running web service responds to its check now. */
+  readonly sendsChecks?: boolean
 }
 
 type Reports = GatherResult<NodeReport>
@@ -65,9 +73,28 @@ export class ServiceStates {
   }
 
   /** The worst comes first. */
-  async list(fnIds?: readonly string[]): Promise<WireService[]> {
-    const { store, readBarrier } = this.#deps.cluster
-    const all = fnIds === undefined ? [...store.routes.all()] : this.#routesOf(fnIds)
+  async list(fnIds?: readonly string[], options: ListOptions = {}): Promise<WireService[]> {
+    const { appId, sendsChecks } = options
+    const { routes } = this.#deps.cluster.store
+    const named = fnIds === undefined ? [...routes.all()] : this.#routesOf(fnIds)
+    const all = named.filter(({ app }) => appId === undefined || app.id === appId)
+    if (!sendsChecks) return this.#listStates(all)
+    // The checks come first, so that the states show a crash that one of them has caused.
+    const checks = new Map(await Promise.all(all.map(route => this.#sendCheck(route))))
+    return (await this.#listStates(all)).map(one =>
+      one.type === 'web' ? { ...one, check: checks.get(one.fn_id) } : one,
+    )
+  }
+
+  async #sendCheck(route: FnRoute): Promise<[fnId: string, WireService['check']]> {
+    const { exec, checks } = this.#deps
+    const { fnId, isService, service } = exec.specs.of(route)
+    const status = isService ? await checks.send(fnId) : undefined
+    return [fnId, status === undefined ? undefined : { path: service?.healthPath ?? '/', status }]
+  }
+
+  async #listStates(all: readonly FnRoute[]): Promise<WireService[]> {
+    const { readBarrier } = this.#deps.cluster
     const known = new Set(all.filter(route => hasServiceState(route, this.#deps.exec.specs)))
     if (known.size === 0 && all.every(({ fn }) => fn.image.startsWith('bundle:'))) return []
     const gather = (routes: readonly FnRoute[]): Promise<Reports> =>

@@ -28,6 +28,8 @@ import { type VolumeServers, volumeServersOf } from './snapshots/plan.ts'
 export interface UsersDeps {
   readonly cluster: ClusterParts
   readonly exec: ExecParts
+  /** Called when a function gains or loses the use of its volume on this node. */
+  readonly onAdmission?: (fnId: string) => void
   readonly queries: {
     nodesFor: Trials['nodesFor']
     allInstances(fnId: string): Promise<AllInstances>
@@ -146,6 +148,7 @@ export class FunctionUsers implements VolumeUsers {
 
   onGateChange(name: string, user?: string): void {
     for (const route of this.members.of(name)) {
+      if (user === route.fn.name) this.#deps.onAdmission?.(route.fn.id)
       if (user === undefined || user === route.fn.name)
         this.#deps.exec.invocations.routeChanged(route.fn.id, route)
     }

@@ -25,6 +25,12 @@ export const serviceSchema = () =>
       is_primary: t.Optional(
         t.Boolean({ description: 'Whether it passes its primary check; absent if it has none.' }),
       ),
+      check: t.Optional(
+        t.Object(
+          { path: t.String(), status: t.Number({ description: '0 without a response in 3 s.' }) },
+          { description: 'With `check`: the result for a running service that speaks HTTP.' },
+        ),
+      ),
     },
     { title: 'ServiceState', description: 'The state of one process type in the whole cluster.' },
   )
@@ -78,7 +84,11 @@ export const serviceRoutes = group({ tag: 'Functions', isReplicated: true, isCou
     summary: 'Get the states of services and their workers',
     description: 'It includes functions that are kept warm, have a volume, or are stopped.',
     query: t.Object(
-      { fn_ids: optional('Only these functions, separated by commas.') },
+      {
+        fn_ids: optional('Only these functions, separated by commas.'),
+        app_id: optional('Only this app'),
+        check: optional('`true` requests `/` or the health path of each running web service.'),
+      },
       { additionalProperties: true },
     ),
     response: json(() => t.Object({ items: t.Array(serviceSchema()) }), 'The worst comes first'),

@@ -120,17 +120,17 @@ test('a rollback restores the health check, and names what it changes', async ()
 test.each([
   ['errors', ''],
   ['stored', ' --volume data'],
-])('a change after which / fails warns once: %s', async (app, flags) => {
+])('a change warns once if / has failed before it too: %s', async (app, flags) => {
   using work = new Workspace(fnd, service('one', 'Number(process.env.STATUS ?? 200)'))
   const warningsOf = async (line: string) =>
     (await work.start(line).ended).match(/(?<=warning: .* responded to )GET \/ with \d+/g)
   const deploy = `deploy web --app ${app} --memory 128${flags}`
   expect(await warningsOf(`${deploy} --config STATUS=500`)).toEqual(['GET / with 500'])
+  expect(await warningsOf(`config set ${app}/web STATUS=503`)).toEqual(['GET / with 503'])
   expect(await warningsOf(`config unset ${app}/web STATUS`)).toBeNull()
-  expect(await warningsOf(`secrets set ${app} STATUS=503`)).toEqual(['GET / with 503'])
 })
 
-test('a start waits for the end of 502 responses, but does not fail if they last', async () => {
+test('a start waits for the end of 502 responses, and fails if they last', async () => {
   using work = new Workspace(fnd, service('one', '(this.n = (this.n ?? 0) + 1) > 5 ? 200 : 502'))
   const deploy = 'deploy web --app proxied --memory 128'
   expect(await work.start(deploy).ended).not.toContain('with 502')
@@ -139,7 +139,7 @@ test('a start waits for the end of 502 responses, but does not fail if they last
   expect((await fetch(`${fnd.url}/t/proxied/web/`)).status).toBe(200)
   work.write(service('two', '502'))
   const said = await work.start(`${deploy} --no-check --start-timeout 8`).ended
-  expect(said).toMatch(/^0 .*GET \/ with 502/s)
+  expect(said).toMatch(/^1 .*GET \/ responds with 502, and with 200 before/s)
 })
 
 test('a schedule waits for its version, and goes if that never serves', async () => {

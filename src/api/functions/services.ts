@@ -4,13 +4,13 @@ import { finishedMarker, isFinished } from '../../model/services/finished.ts'
 import { stoppedMsOf, stoppedSetting } from '../../model/services/stopped.ts'
 import { restoringSetting } from '../../model/settings/settings.ts'
 import type { ListStarts } from '../../rollout/waiting-starts.ts'
+import type { ServiceStates } from '../../uptime/services.ts'
 import type { ReadUsage } from '../../uptime/usage.ts'
-import type { WireService } from '../../wire/services.ts'
 import { type AdminDeps, deletedResponse, requireFn } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
 
-export type ListServices = (fnIds?: readonly string[]) => Promise<WireService[]>
+export type ListServices = ServiceStates['list']
 
 export function servicesApi(
   { state, guard, clock }: AdminDeps,
@@ -26,8 +26,9 @@ export function servicesApi(
   return {
     'GET /fnd/v1/services': async ({ query, request }) => {
       const { appId } = guard.adminRequestOf(request)
-      const all = await services.list(query.fn_ids?.split(','))
-      return jsonResponse({ items: all.filter(one => appId === undefined || one.app_id === appId) })
+      const filter = { appId: appId ?? query.app_id, sendsChecks: query.check === 'true' }
+      const all = await services.list(query.fn_ids?.split(','), filter)
+      return jsonResponse({ items: all.filter(one => (query.app_id ?? one.app_id) === one.app_id) })
     },
     'GET /fnd/v1/service-usage': async ({ query, request }) => {
       const { appId } = guard.adminRequestOf(request)

@@ -62,7 +62,11 @@ export async function runTrialStart(
   const siblings = plan.changedFns
     .filter(one => !one.image.startsWith('bundle:') || serviceOf(deps, one))
     .map(({ name }) => name)
-  const tryStart: TryStart = (owner, tried) => deps.tryStart(owner, tried, hosts, siblings)
+  // A page may need the new versions of other services. Then only its rollout can judge it, but a
+  // canary has none.
+  const isCompared = plan.changedFns.length === 1 || (plan.input.percent ?? 100) < 100
+  const tryStart: TryStart = (owner, tried) =>
+    deps.tryStart(owner, tried, hosts, siblings, isCompared)
   if (given.detect) {
     const trial = await detectMode({ ...deps, tryStart }, { app, fn, input: given })
     return { trial, found: trial.isService ? { ...withOwnCommand(given), is_app: true } : given }

@@ -9,7 +9,7 @@ import { pausedSetting } from '../../model/queue/retry-policy.ts'
 import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { bodyFrom } from '../body.ts'
-import { changeAndWait } from '../changes.ts'
+import { changeAndFollow } from '../changes.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -181,7 +181,7 @@ async function setPause(session: Session, path: string, isPaused: boolean): Prom
   const { client } = session
   const { app, fn } = await requireFn(client, path)
   const wasPaused = fn.annotations?.[pausedSetting] === true
-  await changeAndWait(session, 'PUT /v2/fns/:fn_id', {
+  await changeAndFollow(session, 'PUT /v2/fns/:fn_id', {
     fn_id: fn.id,
     body: { annotations: { [pausedSetting]: isPaused || '' } },
   })

@@ -11,7 +11,7 @@ import {
 } from '../../model/schedules/schedule.ts'
 import type { WireSchedule } from '../../wire/schedules.ts'
 import { idPattern } from '../backlogs.ts'
-import { changeAndWait } from '../changes.ts'
+import { changeAndFollow } from '../changes.ts'
 import { readTextFile } from '../env-file.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
@@ -152,7 +152,7 @@ async function store(
   name: string,
   value: object | null,
 ): Promise<void> {
-  await changeAndWait(session, 'PUT /v2/fns/:fn_id', {
+  await changeAndFollow(session, 'PUT /v2/fns/:fn_id', {
     fn_id: fnId,
     body: {
       annotations: { [schedulePrefix + name]: value },

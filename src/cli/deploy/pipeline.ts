@@ -2,6 +2,7 @@
 
 import { CliError } from '../../base/cli-error.ts'
 import { namedVolumesSetting } from '../../model/volumes/volume-settings.ts'
+import { prepareAppCheck } from '../checks/app-check.ts'
 import { warnOfDownDatabases } from '../down-databases.ts'
 import { listFns } from '../objects.ts'
 import { followRollouts } from '../rollouts.ts'
@@ -105,6 +106,7 @@ async function store(
   await using _ = hasVolumes
     ? await watchSyncedFiles(session, target.app.name, !options.rollbackOnFailure)
     : undefined
+  const checkApp = await prepareAppCheck(session, options.isDry ? undefined : fns[0]?.appId)
   const parts: Stored[] = []
   const whole = requests.at(-1) as DeployRequest
   const storeStep = async (request: DeployRequest): Promise<void> => {
@@ -138,6 +140,8 @@ async function store(
     parts.push(noteEarlyPart(session, part, jobs)),
   )
   for (const request of requests) await unblocker.finishStep(request, storeStep(request))
+  // Each step has checked its own services.
+  await checkApp([], 'running')
   return { ...join(parts), fns }
 }
 

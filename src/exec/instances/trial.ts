@@ -47,16 +47,18 @@ export function postponeTrial(spec: FnSpec): Trial | undefined {
 
 /**
  * `hosts` replace the stored ones. `siblings` are the services that the same deploy will store,
- * whose names must resolve already. Rejects with `FndError` when the code does not start.
+ * whose names must resolve already. With `isCompared`, a 5xx that the serving version does not have
+ * fails the start. Rejects with `FndError` when the code does not start.
  */
 export type TryStart = (
   app: App,
   fn: Fn,
   hosts?: readonly string[],
   siblings?: readonly string[],
+  isCompared?: boolean,
 ) => Promise<Trial>
 
-type TrialRequest = Pick<StartRequest, 'spec' | 'hosts' | 'mount' | 'reservation'>
+type TrialRequest = Pick<StartRequest, 'spec' | 'hosts' | 'mount' | 'reservation' | 'isCompared'>
 
 /** Rejects with `FndError` if the instance does not become ready. */
 export async function tryStart(request: TrialRequest, deps: TrialDeps): Promise<Trial> {

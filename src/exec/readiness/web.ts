@@ -13,6 +13,7 @@ import type { Endpoint, StartHistory } from '../service/endpoint.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import { describeOrigin, Probe, type ProbeResult } from './probe.ts'
 import type { Condition } from './progress.ts'
+import { RootGuard } from './root-guard.ts'
 import { paceOf, type WebCheckOptions, WebChecks } from './web-checks.ts'
 
 export interface WebOptions extends WebCheckOptions {
@@ -35,6 +36,7 @@ export interface WebOptions extends WebCheckOptions {
   readonly fndUrl: string | undefined
   readonly onUnanswered?: StartSpec['onUnanswered']
   readonly progress?: StartSpec['progress']
+  readonly formerVersion?: StartSpec['formerVersion']
   readonly signal: AbortSignal
 }
 
@@ -43,6 +45,9 @@ const unansweredFromMs = 1000
 const unansweredEveryMs = 200
 /** For a start that a call may be waiting for: half of a call's default timeout. */
 const badGatewayMsMax = 15_000
+/** An app may log a stack trace for each request that fails. */
+const rootPauseMs = 500
+const rootRequestMsMax = 15_000
 
 export function startTimeoutMsOf({ service }: FnSpec): number {
   return (service?.startTimeoutS ?? functionSettings.service.startTimeoutS.default) * 1000
@@ -66,6 +71,7 @@ export function webOptionsOf(
     fndUrl: spec.env.FND_URL,
     onUnanswered: spec.onUnanswered,
     progress: spec.progress,
+    formerVersion: spec.formerVersion,
   }
 }
 
@@ -121,6 +127,7 @@ export class Web {
       },
       recheck: callTimeoutMs => checks.recheck(callTimeoutMs),
       responds: async ms => this.#probe.passes(await this.#probe.send(this.#target, ms)),
+      sendCheck: async ms => (await this.#probe.send(this.#target, ms))?.status,
       memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),
       cpuMs: () => readIfRunning(sandboxed, () => sandboxed.cpuMs()),
     }
@@ -150,11 +157,12 @@ export class Web {
 
   /** Returns the status of the response, or undefined if the start ended without one. */
   async #waitUntilReady(): Promise<number | undefined> {
-    const { endpoint, healthPath, isChecked, key, history, signal, startTimeoutMs } = this.#options
-    const { child } = this.#process.sandboxed
-    const { pageMsMax } = this.#options
+    const { endpoint, healthPath, isChecked, key, history, startTimeoutMs } = this.#options
+    const { pageMsMax, formerVersion } = this.#options
     const deadlineMs = performance.now() + (pageMsMax ?? startTimeoutMs)
-    const mustRespond = healthPath !== undefined || isChecked || history.checkedKey !== key
+    const guard = formerVersion && new RootGuard(formerVersion, startTimeoutMs, performance.now())
+    const mustRespond =
+      (healthPath ?? guard) !== undefined || isChecked || history.checkedKey !== key
     let result: ProbeResult | undefined
     for (;;) {
       const target = await endpoint.find()
@@ -163,15 +171,36 @@ export class Web {
         this.#target = target
         if (!mustRespond && history.bindsOnce) return undefined
         result = (await this.#checkStart(deadlineMs)) ?? result
-        if (this.#isReady(result, deadlineMs)) return this.#accept(result)
+        if (this.#isReady(result, deadlineMs))
+          return this.#accept(guard ? await this.#waitForRoot(guard, result) : result)
       }
-      if (child.hasExited) throw await this.#process.exitError()
-      if (signal.aborted) throw new FndError('init-failed', { detail: 'the start was cancelled' })
+      await this.#checkAlive()
       if (performance.now() >= deadlineMs) break
       await (target === undefined ? endpoint.waitForChange() : Bun.sleep(100))
     }
     if (pageMsMax === undefined || this.#target.port === 0) throw this.#timeoutError(result)
     return undefined
+  }
+
+  /** Repeats the check for as long as the guard waits, and returns the result that it accepts. */
+  async #waitForRoot(guard: RootGuard, first: ProbeResult): Promise<ProbeResult> {
+    const { progress, signal } = this.#options
+    for (let result = first; ;) {
+      const { status } = result
+      const verdict = await guard.judge(status, performance.now())
+      if (verdict.do === 'accept') return result
+      if (verdict.do === 'fail') throw this.#process.error('unhealthy', verdict.reason, { status })
+      progress?.waitFor(this.#awaited(true, result))
+      await Bun.sleep(rootPauseMs)
+      await this.#checkAlive()
+      result = (await this.#probe.send(this.#target, rootRequestMsMax, signal)) ?? result
+    }
+  }
+
+  async #checkAlive(): Promise<void> {
+    if (this.#process.sandboxed.child.hasExited) throw await this.#process.exitError()
+    if (this.#options.signal.aborted)
+      throw new FndError('init-failed', { detail: 'the start was cancelled' })
   }
 
   #awaited(isListening: boolean, result: ProbeResult | undefined): Condition {
@@ -185,7 +214,7 @@ export class Web {
 
   /**
    * A proxy inside the service, such as nginx or Rails' Thruster, responds with 502 until the app
-   * behind it listens. The wait has a limit, because without a health path no status fails a start.
+   * behind it listens. The wait has a limit, because the 502 may be the app's own response.
    */
   #isReady(result: ProbeResult | undefined, deadlineMs: number): result is ProbeResult {
     const { history, key, isChecked, startTimeoutMs } = this.#options

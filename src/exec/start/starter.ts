@@ -38,6 +38,8 @@ export interface StartRequest {
   readonly mount?: VolumeMount | undefined
   /** The hosts of a deploy that is being tried, which replace the stored ones. */
   readonly hosts?: readonly string[] | undefined
+  /** A trial fails with a 5xx that the serving version does not have. */
+  readonly isCompared?: boolean | undefined
   /** Called when the steps that may wait for minutes are over. */
   readonly onPrepared?: () => void
   /** Called if a service runs without becoming ready, and so may be waiting for another start. */

@@ -4,7 +4,7 @@ import { FndError } from '../../base/errors.ts'
 import type { ServerGraph } from '../../model/services/order.ts'
 import { processTypeOf } from '../../model/services/process-name.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import type { FnSpec, Site, StartSpec } from '../driver.ts'
+import type { FnSpec, FormerVersion, Site, StartSpec } from '../driver.ts'
 import type { VolumeMount } from '../files/volume.ts'
 import type { NodeMemory } from '../memory/node-memory.ts'
 import { type FileSource, fetchFiles, moveSecretsToFiles } from './files.ts'
@@ -36,6 +36,7 @@ export interface StepDeps {
   /** The URL of this node for the process. Undefined if the node stops before it listens. */
   readonly ownUrlFor: (spec: FnSpec) => Promise<string | undefined>
   readonly siteOf: (spec: FnSpec, hosts: readonly string[] | undefined) => Site
+  readonly formerVersionOf: (spec: StartSpec, isCompared: boolean) => FormerVersion | undefined
   readonly decryptSecrets: (spec: FnSpec) => FnSpec['env']
   readonly connectRedis: Connect
   readonly connectPorts: Connect
@@ -59,6 +60,7 @@ export function startStepsOf(deps: StepDeps): Step[] {
     mountVolume(deps),
     checkNode(deps),
     addAddresses(deps),
+    addFormerVersion(deps),
     // Only the drivers see decrypted secrets.
     { run: spec => ({ ...spec, env: deps.decryptSecrets(spec) }) },
     moveSecretsToFiles,
@@ -134,6 +136,15 @@ function addAddresses({ ownUrlFor, siteOf }: StepDeps): Step {
       const env = url === undefined ? spec.env : { FND_URL: url, ...spec.env }
       return { ...spec, env, site: () => siteOf(spec, request.hosts) }
     },
+  }
+}
+
+function addFormerVersion({ formerVersionOf }: StepDeps): Step {
+  return {
+    run: (spec, { request }) => ({
+      ...spec,
+      formerVersion: formerVersionOf(spec, request.isCompared === true),
+    }),
   }
 }
 

@@ -91,7 +91,8 @@ export function isLikelyDatabase(fn: OrderedFn): boolean {
   return isBackEnd(fn) && [volume.paths, volume.namedMounts].some(one => textOf(fn, one) !== '')
 }
 
-function refersTo(fn: OrderedFn, other: OrderedFn): boolean {
+/** Whether the config of `fn` has a name or a port of `other`. */
+export function refersTo(fn: OrderedFn, other: OrderedFn): boolean {
   const config = fn.config ?? {}
   const names = [
     other.name,

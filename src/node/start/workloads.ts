@@ -141,6 +141,7 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
     hasCommands: (home, app) => node.commandGate.wouldCutOff({ node: home, app }),
     packs: cluster.files.packs,
     collectBundles: () => collector.run(),
+    onAdmission: fnId => services.local.forgetFailures(fnId),
     isStopping: () => lifecycle.isStopping,
   })
   cluster.useVolumes(volumes)
@@ -167,9 +168,10 @@ export function openWorkloads(opening: AsyncDisposableStack, node: Dispatchers):
   )
   // The queue and the processes may be starting instances, and wait for those when they close.
   opening.defer(() => listening.resolve(undefined))
-  const services = new ServiceStates({
+  const services: ServiceStates = new ServiceStates({
     cluster,
     exec,
+    checks: exec.checkStatuses,
     volumes,
     ports,
     processes,

@@ -15,6 +15,7 @@ import { replaceMember } from './replace.ts'
 import type { RescueOptions } from './rescue.ts'
 import { restoreVolume } from './restore/one-volume.ts'
 import { requireSnapshot } from './restore/plan.ts'
+import { prepareVolumeCheck } from './users.ts'
 
 interface Confirmed {
   readonly yes?: boolean
@@ -340,6 +341,8 @@ async function remove(
       terminal.note('Its snapshots, and any copies that former homes have set aside, go with it.')
     await confirmLoss(terminal, 'deleting a volume', name)
   }
+  const checkApp = await prepareVolumeCheck(session, path === undefined ? [] : [volume], 'stored')
   await client.request('DELETE /fnd/v1/volumes/:app/:fn', { ...names, query: { path } })
   await session.print({ deleted: volume.function, path }, () => `deleted ${what}`)
+  await checkApp()
 }

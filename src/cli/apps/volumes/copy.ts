@@ -12,7 +12,7 @@ import { type Merged, mergeInto } from '../../../volumes/disk/merge.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, requireShared, requireVolume } from './find.ts'
 import { LocalSource } from './local-source.ts'
-import { confirmDiscards } from './users.ts'
+import { confirmDiscards, prepareVolumeCheck } from './users.ts'
 
 const remotePattern = /^([\w-]+\/[^/:]+|[\w-]{2,}):(.*)$/s
 
@@ -64,6 +64,7 @@ async function copyIn(
 ): Promise<void> {
   const { client } = session
   await confirmDiscards(session, volume)
+  const checkApp = await prepareVolumeCheck(session, [volume], 'stored')
   const local = new LocalSource(realpathSync(source), basename(resolve(source)), keepsOwners)
   const isIntoDirectory = path.endsWith('/') && statSync(source).isFile()
   const response = await client
@@ -80,6 +81,7 @@ async function copyIn(
   if (!response.ok) throw local.failure ?? (await client.failure(response))
   for (const changed of local.changed)
     session.terminal.note(`warning: ${changed} changed meanwhile, so its copy is not current`)
+  await checkApp()
 }
 
 async function copyOut(

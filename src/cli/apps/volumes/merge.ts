@@ -8,7 +8,7 @@ import { confirmLoss } from '../../confirm.ts'
 import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 import { requireVolume } from './find.ts'
-import { findRunningUsers } from './users.ts'
+import { findRunningUsers, prepareVolumeCheck } from './users.ts'
 
 export async function mergeVolumes(
   session: Session,
@@ -29,6 +29,7 @@ export async function mergeVolumes(
     await confirmLoss(terminal, 'a merge', source)
   }
   const ids = await findRunningUsers(session, from.volume)
+  const checkApp = await prepareVolumeCheck(session, [from.volume, into.volume], 'running')
   using _ = terminal.interrupts.explain(
     () => `services may be left stopped; start them with: fnd start ${shellWord(from.names.app)}`,
   )
@@ -39,6 +40,6 @@ export async function mergeVolumes(
   } finally {
     await switchFns(session, 'resume', ids.toReversed())
   }
-  await checkServices(session, ids, 'running')
+  await checkApp()
   await session.print({ merged: name, into: joined }, () => `merged ${name} into ${joined}`)
 }

@@ -8,6 +8,7 @@ import { requireNode } from '../../cluster/nodes.ts'
 import { confirmLoss } from '../../confirm.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, listVolumes, requireShared, routeNamesOf } from './find.ts'
+import { prepareVolumeCheck } from './users.ts'
 
 interface MoveOptions {
   readonly force?: boolean
@@ -33,8 +34,10 @@ export async function moveVolume(
     terminal.note(riskText(name, found.volume))
     await confirmLoss(terminal, 'a forced move', name)
   }
+  const checkApp = await prepareVolumeCheck(session, [found.volume], 'stored')
   const { result, text } = await move(session, found, node, force)
   await session.print(result, () => `the volume of ${name} ${text}`)
+  await checkApp()
 }
 
 /** A volume that cannot move fails the command, but the others are moved all the same. */
@@ -61,6 +64,7 @@ export async function moveAllVolumes(
     for (const volume of volumes) terminal.note(riskText(volume.function, volume))
     await confirmLoss(terminal, 'a forced move', source)
   }
+  const checkApps = await prepareVolumeCheck(session, volumes, 'stored')
   const results: object[] = []
   const lines: string[] = []
   const failures: string[] = []
@@ -83,6 +87,7 @@ export async function moveAllVolumes(
   if (results.length > 0) await session.print(results, () => lines.join('\n'))
   if (failures.length > 0)
     throw new CliError('failed', failures.join('\n'), { hint: 'see where each is: fnd volumes' })
+  await checkApps()
 }
 
 /** One round gives a node's snapshots the same time, but adds none to an unchanged volume. */

@@ -7,6 +7,7 @@ import { confirmLoss } from '../../confirm.ts'
 import { findExisting } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { requireShared } from './find.ts'
+import { prepareVolumeCheck } from './users.ts'
 
 export async function replaceMember(
   session: Session,
@@ -23,6 +24,7 @@ export async function replaceMember(
     terminal.note(`${name} starts again without its files, and must copy the other members.`)
     await confirmLoss(terminal, 'replacing a member', name)
   }
+  const checkApp = await prepareVolumeCheck(session, [volume], 'stored')
   const result = await client.request('POST /fnd/v1/volumes/:app/:fn/replace', names)
   const { fn } = await findExisting(client, { app: names.app, name: names.fn })
   const next =
@@ -33,4 +35,5 @@ export async function replaceMember(
     { function: volume.function, ...result },
     () => `${name} has an empty volume on ${result.node_name} (node ${result.node}); ${next}`,
   )
+  await checkApp()
 }

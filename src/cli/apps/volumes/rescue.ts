@@ -7,12 +7,11 @@ import { streamOf } from '../../../base/streams/adapters.ts'
 import { describeUndo } from '../../../volumes/copying/outcome.ts'
 import { switchFns } from '../../changes.ts'
 import { confirmLoss, confirmOnTerminal } from '../../confirm.ts'
-import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, listVolumes, requireShared } from './find.ts'
 import { LocalSource } from './local-source.ts'
 import { findRescueSource } from './rescue-source.ts'
-import { confirmDiscards, findRunningUsers } from './users.ts'
+import { confirmDiscards, findRunningUsers, prepareVolumeCheck } from './users.ts'
 
 export interface RescueOptions {
   readonly force?: boolean
@@ -47,15 +46,18 @@ export async function rescueVolume(
     const loss = `All files of ${name} are replaced with those in ${dir}, after a snapshot.${move}`
     await confirmOnTerminal(terminal, loss, name)
   }
+  const checkApp = await prepareVolumeCheck(session, [volume], 'running')
   await (isCurrent ? moveAndReplace : replace)(session, found, dir)
   const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
   const previous = items.findLast(({ reason }) => reason === 'copy')?.number
   const undo = previous === undefined ? '' : `; ${describeUndo(volume.function, previous)}`
+  const text = `replaced the files of ${volume.function}${undo}`
+  await checkApp().catch(error => {
+    terminal.note(text)
+    throw error
+  })
   terminal.note(`note: delete ${dir} when you have checked the app`)
-  await session.print(
-    { rescued: volume.function, from: dir, previous },
-    () => `replaced the files of ${volume.function}${undo}`,
-  )
+  await session.print({ rescued: volume.function, from: dir, previous }, () => text)
 }
 
 /** The services stay stopped meanwhile, because the rescue would replace what they wrote. */
@@ -77,7 +79,6 @@ async function moveAndReplace(session: Session, found: FoundVolume, dir: string)
     throw error
   }
   await switchFns(session, 'resume', ids.toReversed())
-  await checkServices(session, ids, 'running')
 }
 
 /** The node that gets the command is usually on the machine that ran these services before. */

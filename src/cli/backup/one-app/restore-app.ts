@@ -24,6 +24,7 @@ import type { WireSecret } from '../../../wire/secrets.ts'
 import { describeKeys } from '../../apps/losses.ts'
 import { listPendingSecrets } from '../../apps/secret-owners.ts'
 import { changeAndFollow } from '../../changes.ts'
+import { prepareAppCheckByName } from '../../checks/app-check.ts'
 import type { FndClient } from '../../client.ts'
 import { confirmLoss } from '../../confirm.ts'
 import { countByKind } from '../../fn-kinds.ts'
@@ -120,6 +121,7 @@ export async function restoreApp(
   await sendCode(session, backup, saved)
   // By then, the newest point may be one of the partly restored app.
   const retry = `run the same command again${isPoint ? `, with --at ${createdAt}` : ''}`
+  const checkApp = await prepareAppCheckByName(session, name)
   const { fns, keys, secrets } = await replaceApp(session, backup, saved, choice, retry)
   const restored = Array.from(fns, ([id, { fn }]) => ({ ...fn, id }))
   const toStart = isCopy ? [] : restored.filter(fn => !isStopped(fn))
@@ -139,7 +141,7 @@ export async function restoreApp(
   if (stopped) lines.push(`It is stopped. Start it with: fnd start ${shellWord(name)}`)
   const result = { app: name, created_at: createdAt, functions: fns.size, volumes, keys, stopped }
   // The data has been replaced even if a service then does not start.
-  await checkServices(session, started, 'running').catch(cause => {
+  await checkApp(started, 'running', { warnsOfErrors: true }).catch(cause => {
     terminal.note(lines.join('\n'))
     throw cause
   })

@@ -10,11 +10,12 @@ import type { ProjectChange, RollbackInput, WireRollback } from '../../../wire/d
 import type { WireApp } from '../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../wire/versions.ts'
 import { sendChange } from '../../changes.ts'
+import { prepareAppCheck } from '../../checks/app-check.ts'
+import { adviseOnRestore } from '../../checks/restore-advice.ts'
 import { isInteractive, requireWord } from '../../confirm.ts'
 import { formatTable } from '../../output/table.ts'
 import { printable } from '../../output/terminal-text.ts'
 import { followRollouts } from '../../rollouts.ts'
-import { checkServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 import { showStartsDuring } from '../../waiting-starts.ts'
 import { withDeployLock } from '../lock.ts'
@@ -101,6 +102,7 @@ export async function confirmRollback(
 
 async function undo(session: Session, app: WireApp, body: RollbackInput): Promise<WireRollback> {
   await using _ = await watchSyncedFiles(session, app.name)
+  const checkApp = await prepareAppCheck(session, app.id)
   const input = { app_id: app.id, body }
   const { response, rollouts, changed } = await sendChange(session, rollbackRoute, input)
   const result = await session.client.read(response)
@@ -111,9 +113,10 @@ async function undo(session: Session, app: WireApp, body: RollbackInput): Promis
   await noteFailedTries(session, app, Math.min(...undone.map(one => one.number)))
   try {
     await followRollouts(session, rollouts)
-    await checkServices(session, changed, 'running')
+    await checkApp(changed, 'running')
   } catch (error) {
-    const cure = restorable ? '; the restore of the volumes completes it' : ''
+    const advice = restorable && (await adviseOnRestore(session, app, error))
+    const cure = advice ? `; ${advice}` : ''
     session.terminal.note(`the rollback is stored, so another one would go further back${cure}`)
     throw error
   }

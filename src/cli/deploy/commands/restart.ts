@@ -7,6 +7,7 @@ import { areInOneGroup } from '../../../model/services/replica-groups.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import { changeAndFollow } from '../../changes.ts'
+import { prepareAppCheck } from '../../checks/app-check.ts'
 import { yesOption } from '../../confirm.ts'
 import { noWaitOption } from '../../flags/options.ts'
 import { listFns } from '../../objects.ts'
@@ -49,7 +50,9 @@ export function addRestart(program: CliCommand): void {
         return session.print(results, () => results.map(one => describe(one, options)).join('\n'))
       }
       checkRestartable(`${app.name}/${fn.name}`, fn)
+      const checkApp = await prepareAppCheck(session, app.id)
       const result = await restartFn(session, app, fn, options)
+      await checkApp([], 'running')
       return session.print(result, () => describe(result, options))
     })
 }
@@ -90,6 +93,7 @@ async function restartApp(
     client,
     fns.map(({ id }) => id),
   )
+  const checkApp = await prepareAppCheck(session, app.id)
   const results: Restarted[] = []
   const all = [...fns]
   try {
@@ -99,6 +103,7 @@ async function restartApp(
       const members = all.filter(one => areInOneGroup(one, fn))
       results.push(await restartFn(session, app, fn, options, members))
     }
+    await checkApp([], 'running')
     return results
   } catch (error) {
     for (const result of results) terminal.note(describe(result, options))

@@ -5,11 +5,11 @@ import { finishedMarker } from '../../../model/services/finished.ts'
 import { dependenciesOf } from '../../../model/services/order.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
+import { prepareAppCheck } from '../../checks/app-check.ts'
 import type { FndClient } from '../../client.ts'
 import { yesOption } from '../../confirm.ts'
 import { explainGroup, listFns, requireApp, requireFn } from '../../objects.ts'
 import { startInOrder, stopInOrder } from '../../ordered-switch.ts'
-import { checkServices } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { showStartsDuring } from '../../waiting-starts.ts'
 
@@ -40,8 +40,9 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
   const { app, fns } = await findTargets(session.client, target)
   if (verb === 'start') {
     await warnOfStoppedDependencies(session, app, fns)
+    const checkApp = await prepareAppCheck(session, app.id)
     const starting = startInOrder(session, fns).then(ids =>
-      checkServices(session, ids, 'running', { waitsForMembers: true }),
+      checkApp(ids, 'running', { waitsForMembers: true, warnsOfErrors: true }),
     )
     await showStartsDuring(session, app.name, starting)
   } else {

@@ -10,13 +10,13 @@ import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import type { WireVersion } from '../../../wire/versions.ts'
 import { printForAllOwners } from '../../apps/owners.ts'
 import { changeAndFollow } from '../../changes.ts'
+import { prepareAppCheckByName } from '../../checks/app-check.ts'
 import { yesOption } from '../../confirm.ts'
 import { fnArgumentHelp, noWaitOption } from '../../flags/options.ts'
 import { requireFn } from '../../objects.ts'
 import type { ShownAnnotations } from '../../output/schedule-text.ts'
 import { formatTable } from '../../output/table.ts'
 import { findRollout } from '../../rollouts.ts'
-import { checkServices, type Expectation } from '../../service-states.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { checkStillCurrent } from '../commit/superseded.ts'
 import { watchSyncedFiles } from '../report/synced-files.ts'
@@ -165,7 +165,7 @@ async function setShares(
   session: Session,
   history: History,
   shares: Shares,
-  expectation: Expectation,
+  expectation: 'running' | 'stored',
 ): Promise<void> {
   const kept = history.versions.map(one => `v${one.version}`)
   const unknown = Object.keys(shares).find(version => !kept.includes(`v${version}`))
@@ -182,6 +182,7 @@ async function setShares(
   const [appName = ''] = history.path.split('/')
   const hasVolumes = namedVolumesSetting in history.annotations
   await using _ = hasVolumes ? await watchSyncedFiles(session, appName) : undefined
+  const checkApp = await prepareAppCheckByName(session, appName)
   const input = { fn_id: history.fnId, body: { shares } }
   const { result, changed } = await changeAndFollow(
     session,
@@ -190,7 +191,7 @@ async function setShares(
   )
   if (target !== undefined) await checkStillCurrent(session.client, history, target.version)
   await noteUndoneSchedules(session, history)
-  await checkServices(session, changed, expectation)
+  await checkApp(changed, expectation)
   await printShares(session, { ...history, versions: result.items })
 }
 

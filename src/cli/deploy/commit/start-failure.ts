@@ -8,6 +8,7 @@ import { missingVolumeIn } from '../../../logs/exceptions/refused-write.ts'
 import { containerRuntime, pidOneHintFor } from '../../../model/images/service.ts'
 import { hostRefusalHintFor } from '../../../model/network/host-access.ts'
 import { reachedLimitHintFor } from '../../../model/services/reached-limits.ts'
+import { brokenRootHintFor } from '../../../model/services/start-failure.ts'
 import { volumeFlagsWith } from '../../../model/volumes/volume-settings.ts'
 import { plainText } from '../../output/terminal-text.ts'
 
@@ -214,7 +215,7 @@ function hintFor(
 ): string {
   const { omitted, secretAdvice, volumes } = failed
   const limitHint = cause === 'exit' ? reachedLimitHintFor(output) : undefined
-  const sureHint = limitHint ?? hostRefusalHintFor(output)
+  const sureHint = limitHint ?? hostRefusalHintFor(output) ?? brokenRootHintFor(reason)
   if (sureHint !== undefined) return sureHint
   if (private_port !== undefined) return tcpHint
   if (cause === 'no-response' && exposed.length === 1)

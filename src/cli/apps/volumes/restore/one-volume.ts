@@ -8,6 +8,7 @@ import type { FndClient } from '../../../client.ts'
 import { confirmLoss } from '../../../confirm.ts'
 import type { Session } from '../../../session.ts'
 import { type FoundVolume, requireShared } from '../find.ts'
+import { prepareVolumeCheck } from '../users.ts'
 import { requireSnapshot } from './plan.ts'
 
 export async function restoreVolume(
@@ -26,12 +27,16 @@ export async function restoreVolume(
     terminal.note('A new snapshot saves the present files first.')
     await confirmLoss(terminal, 'a restore', name)
   }
+  const checkApp = await prepareVolumeCheck(session, [volume], 'running')
   const previous = (await restoreSnapshot(client, names, snapshot))?.number
   const undo = previous === undefined ? '' : `; snapshot ${previous} has the files from before`
-  await session.print(
-    { restored: snapshot, previous },
-    () => `restored snapshot ${snapshot} of ${name}${undo}`,
-  )
+  const text = `restored snapshot ${snapshot} of ${name}${undo}`
+  // The way back matters most if the app does not work with the restored files.
+  await checkApp().catch(error => {
+    terminal.note(text)
+    throw error
+  })
+  await session.print({ restored: snapshot, previous }, () => text)
 }
 
 /** Returns the snapshot that has the files from before. */

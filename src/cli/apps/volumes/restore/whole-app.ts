@@ -6,12 +6,12 @@ import { stoppedSetting } from '../../../../model/services/stopped.ts'
 import { appOfVolume } from '../../../../model/volumes/volume.ts'
 import type { WireApp, WireFn } from '../../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../../wire/versions.ts'
+import { prepareAppCheck } from '../../../checks/app-check.ts'
 import type { FndClient } from '../../../client.ts'
 import { confirmLoss } from '../../../confirm.ts'
 import { withDeployLock } from '../../../deploy/lock.ts'
 import { listFns, requireApp } from '../../../objects.ts'
 import { startInOrder, stopInOrder } from '../../../ordered-switch.ts'
-import { checkServices } from '../../../service-states.ts'
 import type { Session } from '../../../session.ts'
 import { showStartsDuring } from '../../../waiting-starts.ts'
 import { listVolumes, routeNamesOf } from '../find.ts'
@@ -116,6 +116,7 @@ async function restoreWhileStopped(
     client,
     fns.map(({ id }) => id),
   )
+  const checkApp = await prepareAppCheck(session, app.id)
   const start = `fnd start ${shellWord(app.name)}`
   using _ = terminal.interrupts.explain(() => `services may be left stopped; run: ${start}`)
   let plan: RestorePlan
@@ -134,7 +135,7 @@ async function restoreWhileStopped(
   try {
     await finishFailedRollback(session, app, plan.targets)
     const starting = startInOrder(session, fns, 'resume').then(ids =>
-      checkServices(session, ids, 'running', { waitsForMembers: true }),
+      checkApp(ids, 'running', { waitsForMembers: true, warnsOfErrors: true }),
     )
     await showStartsDuring(session, app.name, starting)
   } finally {
