@@ -3,11 +3,14 @@
 import { expect, test } from 'bun:test'
 import type { DeployRecord } from '../../../src/model/deploys/record.ts'
 import {
+  areSame,
   fileSourcesOf,
   filesAfterFailure,
   filesAfterRollback,
   filesAfterStep,
+  restartRequestOf,
   type WantedFiles,
+  withRestart,
 } from '../../../src/model/named-volumes/wanted-files.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
@@ -153,6 +156,14 @@ test('a step that does not mount a folder leaves the files of a failed rollout b
   const others = [service('web', 2), service('worker', 2)]
   const step = { present, others, staying: ['web', 'worker'] }
   expect(textOf(filesAfterStep(wanted, step))).toBe('db2 web1 worker2')
+})
+
+test('a step of a deploy withdraws the restarts that a rollback has asked for', () => {
+  const [web, job] = [service('web', 1), service('job', 2)]
+  const wanted = withRestart(filesOf(web), { id: 'r' })
+  expect([restartRequestOf(wanted), areSame(wanted, filesOf(web))]).toEqual([{ id: 'r' }, true])
+  const next = filesAfterStep(wanted, { present: [job], others: [], staying: ['web'] })
+  expect([textOf(next), restartRequestOf(next)]).toEqual(['job2 web1', undefined])
 })
 
 test('a folder that is deployed without files keeps its source', () => {
