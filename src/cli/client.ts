@@ -35,7 +35,7 @@ import {
   versionOfProbe,
   versionShownBy,
 } from './provenance.ts'
-import { serverError } from './server-errors.ts'
+import { noServerError, serverError } from './server-errors.ts'
 import { fetchWithToken, maySendToken } from './token-fetch.ts'
 import { tlsFailure, tlsOptions } from './trust.ts'
 
@@ -193,7 +193,7 @@ export class FndClient {
       return this.#sendAnnounced(target, request)
     const headers = new Headers(request.headers)
     headers.append('prefer', 'confirm-discards')
-    if (!mayRestart) headers.append('prefer', confirmRestartsPreference)
+    if (!mayRestart && this.#events.restarting) headers.append('prefer', confirmRestartsPreference)
     const first = await this.#sendAnnounced(target, { ...request, headers })
     if (first.status !== 409) return first
     const { code, message } = Object(tryParseJson(await first.clone().text()))
@@ -243,6 +243,7 @@ export class FndClient {
   }
 
   async #fetch(target: string, request: Request): Promise<Response> {
+    if (this.#config.hasNoServer) throw noServerError(this.#config.dataDir ?? '')
     const headers = new Headers(request.headers)
     if (request.isPublic !== true && this.commit) headers.set(commitHeader, this.commit)
     if (request.isPublic !== true && this.deployId) headers.set(deployIdHeader, this.deployId)

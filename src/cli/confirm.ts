@@ -8,18 +8,14 @@ export function isInteractive({ isInTty, isOutTty, isErrTty }: Terminal): boolea
   return isInTty && isOutTty && isErrTty
 }
 
-/**
- * For commands that scripts run without `--yes`: asks only if somebody can see and answer the
- * question. Throws `CliError` unless that user types `word`.
- */
-export async function confirmOnTerminal(
-  terminal: Terminal,
-  loss: string,
-  word: string,
+/** Shows `loss`, and throws `CliError` unless the user has passed `--yes` or types `word`. */
+export async function requireConsent(
+  { terminal, flags }: { readonly terminal: Terminal; readonly flags: { readonly yes?: boolean } },
+  { loss, action, word }: { readonly loss: string; readonly action: string; readonly word: string },
 ): Promise<void> {
-  if (!isInteractive(terminal)) return
+  if (flags.yes) return
   terminal.note(loss)
-  await requireWord(word)
+  await confirmLoss(terminal, action, word)
 }
 
 /** Throws `CliError` unless the user types `word`. */

@@ -1,9 +1,9 @@
-/** Asks on a terminal before a command discards a database that is outside a volume. */
+/** Asks before a command discards a database that is outside a volume. */
 import { CliError } from '../base/cli-error.ts'
 import type { QueryOf } from '../wire/client.ts'
 import type { WireDiscard } from '../wire/services.ts'
 import type { FndClient } from './client.ts'
-import { confirmOnTerminal, isInteractive } from './confirm.ts'
+import { confirmLoss } from './confirm.ts'
 import type { Terminal } from './terminal.ts'
 
 /** Longer than the server's search. */
@@ -15,18 +15,19 @@ export class DiscardPrompt {
   readonly #terminal: Terminal
   readonly #shown = new Set<string>()
 
-  constructor(terminal: Terminal, flags: { readonly yes?: boolean; readonly watch?: boolean }) {
+  constructor(terminal: Terminal, flags: { readonly yes?: boolean; readonly isDev?: boolean }) {
     this.#terminal = terminal
-    this.asks = isInteractive(terminal) && !flags.yes && !flags.watch
+    // `fnd dev` has a throwaway server of its own, and redeploys whenever a file is saved.
+    this.asks = !flags.yes && !flags.isDev
   }
 
-  /** Shows the warnings that are new. Throws `CliError` if the user is asked, and declines. */
+  /** Shows the warnings that are new. Throws `CliError` unless the user accepts them. */
   async confirm(warnings: readonly string[]): Promise<void> {
     const fresh = this.withoutShown(warnings)
     if (fresh.length === 0) return
+    this.#terminal.note(fresh.join('\n'))
+    if (this.asks) await confirmLoss(this.#terminal, 'discarding a database', 'discard')
     for (const warning of fresh) this.#shown.add(warning)
-    if (this.asks) await confirmOnTerminal(this.#terminal, fresh.join('\n'), 'discard')
-    else this.#terminal.note(fresh.join('\n'))
   }
 
   /** For a command of several requests, which should not be declined halfway. */

@@ -82,3 +82,13 @@ export function messageOf(text: string): string {
   // An HTML page from a proxy or another server is useless in a terminal.
   return text.trimStart().startsWith('<') ? '' : text.trim().slice(0, 500)
 }
+
+export function noServerError(dataDir: string): CliError {
+  return new CliError(
+    'unreachable',
+    `found no running server on ${dataDir}, which FND_DATA names`,
+    {
+      hint: 'start it with: fnd; if another user runs it, use sudo; for another server, pass --url',
+    },
+  )
+}

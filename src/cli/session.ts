@@ -3,6 +3,7 @@ import { exitCodesHelp } from '../base/cli-error.ts'
 import type { ClientConfig } from '../config/config.ts'
 import { type ContextFlags, localContext, selectServer } from '../config/contexts.ts'
 import { FndClient, type ReceivedNotice } from './client.ts'
+import { isInteractive } from './confirm.ts'
 import { RestartPrompt } from './database-restarts.ts'
 import { DiscardPrompt } from './discards.ts'
 import {
@@ -104,14 +105,14 @@ export class Session {
   }
 
   #connect(): FndClient {
-    const { config } = this
+    const { config, flags } = this
+    // A restart destroys nothing, so a script need not confirm it.
+    const asksOfRestarts = isInteractive(this.terminal) && !flags.yes && !flags.watch
     return new FndClient(config, this.host.machine, {
       changing: context => this.terminal.note(`using context ${context} (${config.url})`),
       notice: notice => this.showNotice(notice),
-      ...(this.discards.asks && {
-        discarding: warnings => this.discards.confirm(warnings),
-        restarting: notes => this.#restarts.confirm(notes),
-      }),
+      ...(this.discards.asks && { discarding: warnings => this.discards.confirm(warnings) }),
+      ...(asksOfRestarts && { restarting: notes => this.#restarts.confirm(notes) }),
       stale: reason =>
         this.#warnOnce('stale', `${reason}; showing possibly stale data from ${config.url}`),
       missing: nodes => {

@@ -256,6 +256,10 @@ export interface ClientConfig {
   readonly allowsHttp?: boolean
   /** Directories that may hold the server's `admin.token`, most likely first. */
   readonly dataDirs: readonly string[]
+  /** `FND_DATA`, which selects the server unless a URL or a context does. */
+  readonly dataDir?: string
+  /** No server runs on `dataDir`, so a request must not go to `url`. */
+  readonly hasNoServer?: boolean
   readonly stateDir: string
   /** The context whose URL this is. A `token` above takes precedence over its own. */
   readonly context?: {
@@ -300,6 +304,7 @@ export function readClientConfig(flags: ClientFlags, env: Env): ClientConfigResu
       token: token === '' ? undefined : token,
       allowsHttp,
       dataDirs: [...(dataDir === '' ? [] : [resolve(dataDir)]), resolve(defaultOf('FND_DATA'))],
+      ...(dataDir !== '' && { dataDir: resolve(dataDir) }),
       stateDir: userDir('state', env),
     },
   }

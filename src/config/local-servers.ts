@@ -11,6 +11,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  realpathSync,
   rmSync,
   statSync,
 } from 'node:fs'
@@ -31,6 +32,8 @@ const isRecord = is.object({
   /** The process's start time from /proc, which guards against pid reuse. */
   startedAt: is.text,
 })
+
+const unreadableCodes = ['ENOENT', 'EACCES', 'ENOTDIR']
 
 /** Writes the record. Returns a function that removes it, which the server calls on exit. */
 export function announceServer(
@@ -68,22 +71,37 @@ function makeOwnDir(dir: string): boolean {
 }
 
 /** Returns the records of the servers that are running. */
-export function findServers(stateDir: string): ServerRecord[] {
+export function findServers(stateDir: string, mayBeForeign = false): ServerRecord[] {
   const dir = join(stateDir, 'servers')
   let names: string[]
   try {
-    if (statSync(dir).uid !== process.getuid?.()) return []
+    if (!mayBeForeign && statSync(dir).uid !== process.getuid?.()) return []
     names = readdirSync(dir).filter(name => name.endsWith('.json'))
   } catch (cause) {
     // No server of this user can have announced itself in a directory that the user cannot enter.
     const { code = '' } = cause as NodeJS.ErrnoException
-    if (['ENOENT', 'EACCES', 'ENOTDIR'].includes(code)) return []
+    if (unreadableCodes.includes(code)) return []
     throw cause
   }
   return names
     .map(name => readRecord(join(dir, name)))
     .filter(record => record !== undefined)
     .filter(record => processStart(record.pid) === record.startedAt)
+}
+
+/**
+ * Finds the server that runs on `dataDir`, by its record there or in one of `stateDirs`. The record
+ * in the data directory may be another user's, because the caller has chosen that directory.
+ */
+export function findServerOfData(
+  dataDir: string,
+  stateDirs: readonly string[],
+): ServerRecord | undefined {
+  const realOf = (path: string) => ignoreCodes(unreadableCodes, () => realpathSync(path))
+  const wanted = realOf(dataDir)
+  if (wanted === undefined) return undefined
+  const records = [...stateDirs.flatMap(dir => findServers(dir)), ...findServers(dataDir, true)]
+  return records.find(record => realOf(record.dataDir) === wanted)
 }
 
 /** Finds this user's local server that listens at `url`, if any. */

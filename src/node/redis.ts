@@ -41,6 +41,10 @@ export class RedisNode implements RedisReports, AsyncDisposable {
     return (await this.#ready()).report(appId)
   }
 
+  async countKeys(appId: string): Promise<number | undefined> {
+    return (await this.#ready()).countKeys(appId)
+  }
+
   async runCommands(appId: string, commands: Buffer): Promise<Buffer> {
     return (await this.#ready()).runCommands(appId, commands)
   }

@@ -31,7 +31,7 @@ import type { App, Fn } from '../model/objects.ts'
 import { fnSettings } from '../model/settings/settings.ts'
 import type { Warning } from '../model/warnings/health.ts'
 import type { SecretBox } from '../store/secrets.ts'
-import { ownerOfRedisPassword, type RedisApp } from '../store/state/kinds/redis.ts'
+import { type KeptKeys, ownerOfRedisPassword, type RedisApp } from '../store/state/kinds/redis.ts'
 import type { RedisReport } from '../wire/redis.ts'
 import type { WireRedisStatus } from '../wire/status.ts'
 import { runAdminCommands } from './admin-commands.ts'
@@ -67,6 +67,8 @@ export class RedisService implements AsyncDisposable {
   readonly #server: RedisServer
   #apps: readonly RedisApp[]
   #generations: ReadonlyMap<string, string>
+  /** Also has the apps whose Redis is turned off, because the keys of all others are removed. */
+  #storedGenerations: ReadonlyMap<string, string>
   #passwords = new Map<string, string>()
   #plainPort: Port | undefined
   #tlsPort: Port | undefined
@@ -80,11 +82,12 @@ export class RedisService implements AsyncDisposable {
     const nameOf = (appId = '') => store.routes.appById(appId)?.name
     this.#apps = store.state.redisApps()
     this.#generations = generationsOf(this.#apps)
+    this.#storedGenerations = generationsOf([...this.#apps, ...store.state.allKeptKeys()])
     const { keys, pubsub, server } = openRedis({
       config: config.redis,
       store,
       peers,
-      apps: () => this.#generations,
+      apps: () => this.#storedGenerations,
       catchUp: () => readBarrier.linearize().catch(ignoreOperational),
       onEvicted: (appId, connections, reason) =>
         log.warn(
@@ -117,8 +120,10 @@ export class RedisService implements AsyncDisposable {
   }
 
   appsChanged(): void {
-    this.#apps = this.#deps.cluster.store.state.redisApps()
+    const { state } = this.#deps.cluster.store
+    this.#apps = state.redisApps()
     this.#generations = generationsOf(this.#apps)
+    this.#storedGenerations = generationsOf([...this.#apps, ...state.allKeptKeys()])
     this.#keys.appsChanged()
     this.#passwords = new Map(
       this.#apps.flatMap(app => {
@@ -191,6 +196,10 @@ export class RedisService implements AsyncDisposable {
         return reason === undefined ? [] : [{ fn: fn.name, reason }]
       }),
     }
+  }
+
+  countKeys(appId: string): Promise<number | undefined> {
+    return this.#server.countKeys(appId)
   }
 
   async runCommands(appId: string, commands: Buffer): Promise<Buffer> {
@@ -318,7 +327,7 @@ export class RedisService implements AsyncDisposable {
 
 const unreadable = 'the Redis password was encrypted with a different secrets.key'
 
-function generationsOf(apps: readonly RedisApp[]): Map<string, string> {
+function generationsOf(apps: readonly KeptKeys[]): Map<string, string> {
   return new Map(apps.map(({ appId, generation }) => [appId, generation]))
 }
 

@@ -21,10 +21,19 @@ export type RedisReport = Json<typeof reportSchema>
 const redisSchema = () =>
   t.Union(
     [
-      t.Object({ enabled: t.Literal(false) }),
+      t.Object({
+        enabled: t.Literal(false),
+        kept_keys: t.Optional(
+          t.Nullable(
+            t.Number({
+              description: 'The keys that return with Redis, if any. Null without a leader.',
+            }),
+          ),
+        ),
+      }),
       t.Object({ enabled: t.Literal(true), ...reportSchema().properties }),
     ],
-    { title: 'Redis', description: "An app's Redis. Only `enabled` is present while it is false." },
+    { title: 'Redis', description: "An app's Redis." },
   )
 export type WireRedis = Json<typeof redisSchema>
 
@@ -80,6 +89,7 @@ export const redisRoutes = {
       summary: 'Disable Redis',
       description: 'Deletes all keys. Running instances are replaced.',
       params: appParams,
+      query: t.Object({ keep_keys: optional('With true, the keys stay until Redis is enabled') }),
       response: json(redisSchema, 'The current state'),
       errors: [404, 409],
     },

@@ -294,7 +294,7 @@ export async function openApi(options: HarnessOptions = {}): Promise<Harness> {
     bundles: store.bundles,
     images: options.images ?? noImages,
     secrets,
-    redis: { report: noRedis, urls: noRedis, waitForPeers: noRedis },
+    redis: { report: noRedis, countKeys: noRedis, urls: noRedis, waitForPeers: noRedis },
     reports,
     tryStart: options.tryStart ?? (() => Promise.resolve({ servesHttp: false })),
     announceNames: () => Promise.resolve(),

@@ -155,7 +155,7 @@ test('replaced credentials stay, unless the older value is asked for', async () 
   await user.ok(`${restore} --old-secret TOKEN`)
   expect(await (await call(newKey)).text()).toBe('new,old,old')
 
-  await user.ok('fns rm vault/env')
+  await user.ok('fns rm vault/env --yes')
   await fnd.api('PUT', `/fnd/v1/apps/${await fnd.appId('vault')}/pending-secrets/env`, {
     set: { COLOR: 'next' },
   })
@@ -217,7 +217,7 @@ test('an empty name is not taken for the first app', async () => {
 
 test('an app gets its host name back from apps that only share it', async () => {
   await user.ok('deploy new.ts --app guest --name api --host env.example/guest --share-host')
-  await user.ok('fns rm shop/env')
+  await user.ok('fns rm shop/env --yes')
   await user.ok('restore fnd.backup --app shop --yes')
   expect(await statusOf(fnd, '/', { host: 'env.example' })).toBe(200)
   const triggers = await fnd.api('GET', `/v2/triggers?app_id=${await fnd.appId('shop')}`)

@@ -88,8 +88,8 @@ describe('a server of the same user', () => {
       [['triggers', 'create', 'shop/hello', 'two', '--path', '/two'], '/t/shop/two'],
       [['triggers', 'list', 'shop'], 'shop/hello/two'],
       [['triggers', 'rm', 'shop/hello/two'], 'deleted trigger'],
-      [['fns', 'rm', 'shop/hello'], 'deleted function'],
-      [['apps', 'rm', 'shop'], 'deleted app shop'],
+      [['fns', 'rm', 'shop/hello', '--yes'], 'deleted function'],
+      [['apps', 'rm', 'shop', '--yes'], 'deleted app shop'],
     ]
     for (const [args, text] of steps) {
       const { exitCode, stdout, stderr } = await run(args)

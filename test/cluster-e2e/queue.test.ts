@@ -77,7 +77,8 @@ describe('on loopback', () => {
     expect((await send(2, { 'fnd-invoke-key': cluster.node(0).token })).status).toBe(202)
     expect((await cli(cluster.node(0), 'status')).stdout).toContain('refused calls of e2e/small')
     expect(
-      (await cli(cluster.node(0), 'calls', 'cancel', 'e2e/small', '--state', 'delayed')).code,
+      (await cli(cluster.node(0), 'calls', 'cancel', '--yes', 'e2e/small', '--state', 'delayed'))
+        .code,
     ).toBe(0)
   })
 

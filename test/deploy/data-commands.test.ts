@@ -76,7 +76,7 @@ test('a file that grows while it is read breaks off its copy', async () => {
   await expect(Array.fromAsync(tar)).rejects.toThrow('app.log changed while it was read')
 })
 
-test('deleting Redis keys asks on a terminal, and only there', async () => {
+test('deleting Redis keys needs an answer or --yes', async () => {
   using user = new Workspace(fnd)
   using redis = await createRedis(user, 'asked')
   const addKey = () => redis.send([['SETNX', 'order', '1']])
@@ -86,13 +86,14 @@ test('deleting Redis keys asks on a terminal, and only there', async () => {
   for (const line of ['redis flush asked', 'redis disable asked', 'apps rm asked']) {
     const { code, screen } = await runOnTerminal(fnd, user, line, 'no')
     expect([code, screen], line).toEqual([2, expect.stringMatching(/1 Redis key.*to continue/s)])
+    expect(await user.run(`${line} --json`), line).toMatchObject({ code: 2 })
   }
   expect(await addKey()).toEqual(['0'])
   expect(await flush('', 'asked')).toMatchObject({ code: 0, questions: 1 })
   expect(await addKey()).toEqual(['1'])
   expect(await flush(' --yes', 'no')).toMatchObject({ code: 0, questions: 0 })
   expect(await addKey()).toEqual(['1'])
-  expect(await user.run('apps rm asked')).toEqual({
+  expect(await user.run('apps rm asked --yes')).toEqual({
     code: 0,
     stdout: 'deleted app asked\n',
     stderr: 'deleted with it: 1 Redis key\n',

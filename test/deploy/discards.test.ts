@@ -1,4 +1,4 @@
-/** Every command that discards a database outside a volume names it, and asks on a terminal. */
+/** Every command that discards a database outside a volume names it, and needs consent. */
 import { expect, test } from 'bun:test'
 import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
@@ -18,7 +18,7 @@ const project = {
       .listen(process.env.PORT)`,
 }
 
-test('on a terminal, each command asks first, and can be declined', async () => {
+test('each command asks on a terminal, and is refused in a script', async () => {
   using user = new Workspace(fnd, project)
   await user.ok('deploy . --app shop')
   const { number } = await user.json('volumes snapshot shop/web')
@@ -43,6 +43,10 @@ test('on a terminal, each command asks first, and can be declined', async () => 
     const { code, screen } = await runOnTerminal(fnd, user, line, 'no')
     expect(screen, line).toMatch(/discards .* shop\.sqlite3.*Type "discard"/s)
     expect(code, line).toBe(2)
+    expect(await user.run(line), line).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/discards .* shop\.sqlite3.*pass --yes/s),
+    })
   }
   expect(await user.get('/t/shop/web/')).toBe(database)
   expect(await user.get('/t/shop/plain')).toBe('plain')
@@ -59,12 +63,12 @@ test('on a terminal, each command asks first, and can be declined', async () => 
   expect(await user.get('/t/shop/web/')).toBe('503')
 }, 240_000)
 
-test('without a terminal, a command names the database and goes on', async () => {
+test('with --yes, a command names the database and goes on', async () => {
   using user = new Workspace(fnd, { ...project, 'less/app.yaml': 'functions: {}\n' })
   await user.ok('deploy . --app script')
   for (const line of ['stop script', 'deploy less --app script --prune']) {
     await user.ok('start script')
-    expect(await user.run(line)).toMatchObject({
+    expect(await user.run(`${line} --yes`)).toMatchObject({
       code: 0,
       stderr: expect.stringMatching(/discards .* shop\.sqlite3/),
     })

@@ -179,7 +179,7 @@ test('a rename and a restore know the secrets of a function that is not deployed
   expect(await work.ok('diff --prune')).not.toContain('fnd secrets set')
 
   await work.ok('backup all.fnd')
-  await work.ok('apps rm next --recursive')
+  await work.ok('apps rm next --recursive --yes')
   await work.ok('restore all.fnd --app next')
   await work.ok('deploy')
   expect(await work.get('/t/next/new')).toBe('f saved')

@@ -85,7 +85,7 @@ test('a timeout and a cancellation stop the command', async () => {
   using work = shop('stopped')
   await work.ok('deploy')
   const { id } = await work.begin()
-  await work.ok(`calls cancel ${id}`)
+  await work.ok(`calls cancel ${id} --yes`)
   const says = (text: string) => async () => (await work.ok(`logs ${work.path}`)).includes(text)
   await until(says('stopping the command: the call was cancelled'), 'it is stopped', waitMs)
 

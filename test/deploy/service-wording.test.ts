@@ -50,7 +50,7 @@ const everyday: readonly (readonly [string, string, number?])[] = [
   ['deploy --config BROKEN=1 --runtime embedded', 'service db does not start', 1],
   ['deploy db --app shop --tcp 5432 --volume data --config BROKEN=', 'deployed shop/db'],
   ['audit shop', 'shop/db'],
-  ['apps rm shop --recursive', '1 service'],
+  ['apps rm shop --recursive --yes', '1 service'],
 ]
 
 test('the everyday commands never call a database a function', async () => {

@@ -363,7 +363,7 @@ test('a name that a site once had gets 404, even after a restart', async () => {
   const status = async () => (await rawGet(bare.url, '/', { host: 'shop.example' })).status
   expect(await status()).toBe(200)
   await site.ok('deploy . --app shop --host shop.example')
-  await site.ok('apps delete shop --recursive')
+  await site.ok('apps delete shop --recursive --yes')
   expect(await status()).toBe(404)
   await bare.stop()
   await bare.start()

@@ -108,7 +108,7 @@ test("a project's trial starts and deletions are found by the function's name", 
   )
   await work.ok('deploy blog --no-check --prune')
   expect(await work.fails('logs blog/b')).toContain('its output is still in: fnd logs blog;')
-  await work.ok('apps rm blog --recursive')
+  await work.ok('apps rm blog --recursive --yes')
   expect(await work.json('audit blog --action fn.delete')).toMatchObject([
     { object: 'a', summary: 'deleted by app.delete' },
     { object: 'b', summary: 'deleted by app.deploy' },

@@ -54,7 +54,7 @@ test('pruning and the removal of an app keep the data, and say so', async () => 
   using other = new Workspace(fnd, project('other'))
   await user.ok('deploy . --no-check')
   let count = await user.ok('call kept/tally')
-  for (const removal of ['deploy . --prune --no-check', 'apps rm kept --recursive']) {
+  for (const removal of ['deploy . --prune --no-check', 'apps rm kept --recursive --yes']) {
     expect((await other.run(removal)).stderr).toMatch(/kept\/tally .* its data is kept/)
     await user.ok('deploy . --no-check')
     count = `x${count}`

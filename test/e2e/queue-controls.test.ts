@@ -60,7 +60,7 @@ test('calls are found, cancelled and redriven by key and state', async () => {
   const found: WireCall[] = await work.json('calls e2e/orders --key ada,1 --state delayed,running')
   expect(found.map(call => call.call_id)).toEqual([ada.id])
   expect(await work.ok('calls e2e/orders')).toMatch(/ KEY .* ada,1\n/s)
-  expect(await work.ok('calls cancel e2e/orders --key ada,1')).toBe('1 call cancelled\n')
+  expect(await work.ok('calls cancel e2e/orders --key ada,1 --yes')).toBe('1 call cancelled\n')
   expect(await work.fails('calls drop e2e/orders --state waiting')).toContain('among done, failed')
   expect(await work.run('calls redrive e2e/orders --state cancelled')).toEqual({
     code: 0,
@@ -171,7 +171,9 @@ test('the calls of a renamed function are counted, kept, and run by its successo
   expect(await work.get(`${kept.location}/response?wait=30`)).toBe('sent old')
   expect((await stateOf(fnd, delayed)).state).toBe('delayed')
 
-  expect(await work.ok('apps rm shop --recursive')).toContain('shop/old leaves 1 unfinished call,')
+  expect(await work.ok('apps rm shop --recursive --yes')).toContain(
+    'shop/old leaves 1 unfinished call,',
+  )
   await until(async () => (await stateOf(fnd, delayed)).state === 'failed')
-  expect(await work.ok('calls drop --failed shop/old')).toBe('1 call dropped\n')
+  expect(await work.ok('calls drop --failed shop/old --yes')).toBe('1 call dropped\n')
 })

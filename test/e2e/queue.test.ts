@@ -440,12 +440,12 @@ describe('the command line', () => {
     expect(await out('calls', 'input', id)).toBe(input)
     expect(await out('calls', 'redrive', '--failed', 'e2e/mail')).toBe('1 call enqueued again')
     expect(await out('calls', 'result', id)).toBe(input)
-    await out('calls', 'drop', id)
+    await out('calls', 'drop', '--yes', id)
     await run(mail.url, input)
-    expect(await out('calls', 'drop', '--failed', 'e2e/mail')).toBe('1 call dropped')
+    expect(await out('calls', 'drop', '--yes', '--failed', 'e2e/mail')).toBe('1 call dropped')
     expect(await out('calls', 'e2e/mail')).toBe('no queued calls')
     const delayed = ['call', 'e2e/mail', '--delay', '1h', '--key', '顧客', '--idempotency-key', 'k']
-    expect(await out('calls', 'cancel', await out(...delayed))).toBe(
+    expect(await out('calls', 'cancel', '--yes', await out(...delayed))).toBe(
       `cancelled ${await out(...delayed)}`,
     )
   })

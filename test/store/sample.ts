@@ -269,6 +269,7 @@ const byKind: { readonly [Kind in Command['type']]: Extract<Command, { type: Kin
   'redis.rotate': { type: 'redis.rotate', appId: 'a', atMs: 10, sealed: 't' },
   'redis.flush': { type: 'redis.flush', appId: 'a', generation: 'h' },
   'redis.disable': { type: 'redis.disable', appId: 'a', atMs: 11 },
+  'redis.suspend': { type: 'redis.suspend', appId: 'a', atMs: 11 },
   'token.create': { type: 'token.create', token: aToken },
   'token.use': { type: 'token.use', ids: ['i'], atMs: 12 },
   'token.delete': { type: 'token.delete', name: 'ci' },

@@ -140,14 +140,14 @@ test('a rescue replaces everything, and takes only a former directory of its vol
   ] as const)
     expect(await user.fails(`volumes rescue ${words}`)).toContain(message)
 
-  const { stdout, stderr } = await user.run('volumes rescue shop/db old')
+  const { stdout, stderr } = await user.run('volumes rescue shop/db old --yes')
   expect(stderr).toContain('has no more')
   expect(readTree(live, 'files')).toEqual(readTree(user.dir, former, 'files'))
   await expectUndo(user, 'shop/db', stdout)
 
   renameSync(join(user.dir, former), join(user.dir, 'renamed'))
   expect(await user.fails('volumes rescue shop/db renamed')).toContain('--force')
-  await user.ok('volumes rescue shop/db renamed/files --force')
+  await user.ok('volumes rescue shop/db renamed/files --force --yes')
   await user.ok('volumes cp shop/db:data result')
   expect(readTree(user.dir, 'result')).toEqual({ a: 'new' })
 }, 120_000)

@@ -28,6 +28,7 @@ import {
   transitionsOf,
 } from '../../store/state/transition.ts'
 import type { DiscardReview, EndedProcesses } from '../../volumes/outside/discard-review.ts'
+import { endingsOf } from '../../volumes/outside/endings.ts'
 import type { WireDiscard } from '../../wire/services.ts'
 import type { Identity } from '../auth.ts'
 import { deployIdOf } from '../deploy/deploy-id.ts'
@@ -215,6 +216,13 @@ export class AdminRequest {
   /** The client asks its user before a database is discarded, and then repeats the request. */
   get asksFirst(): boolean {
     return prefers(this.parts.request, 'confirm-discards')
+  }
+
+  /** Rejects with `FndError` if the steps discard a database, and the client wants to ask first. */
+  async checkDiscards(steps: readonly Command[]): Promise<void> {
+    if (!this.asksFirst) return
+    const all = transitionsOf(this.#deps, { type: 'batch', commands: steps } as Command)
+    await this.#deps.discards?.review(endingsOf(all.flatMap(one => one.fns)), true)
   }
 
   /** For a request that ends processes without a command. Rejects with `FndError` to refuse it. */

@@ -108,6 +108,7 @@ function describeOther(state: Reads, names: Names, step: Command): Description {
     case 'redis.rotate':
     case 'redis.flush':
     case 'redis.disable':
+    case 'redis.suspend':
       return { app: names.app(step.appId), object: '', summary: step.type.replace('.', ' ') }
     case 'bundle.upload':
       return { app: step.app, object: step.hash, summary: '' }

@@ -11,13 +11,15 @@ import { jsonResponse, noStore, withHeaders } from '../objects/json.ts'
 
 export interface RedisReports {
   report(appId: string): Promise<RedisReport>
+  /** Also counts kept keys. Undefined if there is no leader. */
+  countKeys(appId: string): Promise<number | undefined>
   urls(appId: string, requestHost: string): Promise<RedisUrls>
   /** Resolves when the reachable nodes have applied the changes that this one has. */
   waitForPeers(): Promise<void>
 }
 
 export type RedisDeps = AdminDeps & { readonly secrets: Encrypter; readonly redis: RedisReports }
-type Action = 'enable' | 'rotate' | 'flush' | 'disable'
+type Action = 'enable' | 'rotate' | 'flush' | 'disable' | 'suspend'
 
 export function redisCommand(deps: RedisDeps, action: Action, appId: string): Command {
   const { secrets, ids, clock } = deps
@@ -32,6 +34,8 @@ export function redisCommand(deps: RedisDeps, action: Action, appId: string): Co
       return { type: 'redis.flush', appId, generation: ids.next() }
     case 'disable':
       return { type: 'redis.disable', ...stamp }
+    case 'suspend':
+      return { type: 'redis.suspend', ...stamp }
   }
 }
 
@@ -55,8 +59,10 @@ export function redisApi(deps: RedisDeps): RouteHandlers {
   const appIdOf = ({ params }: Context): string => requireApp(state, params.app_id).id
   const describe = async (context: Context) => {
     const appId = appIdOf(context)
-    if (state.redisApp(appId) === undefined) return jsonResponse({ enabled: false })
-    return jsonResponse({ enabled: true, ...(await redis.report(appId)) })
+    if (state.redisApp(appId) !== undefined)
+      return jsonResponse({ enabled: true, ...(await redis.report(appId)) })
+    const count = state.keptKeys(appId) === undefined ? 0 : await redis.countKeys(appId)
+    return jsonResponse({ enabled: false, ...(count !== 0 && { kept_keys: count ?? null }) })
   }
   const change = (action: Action) => async (context: Context) => {
     await changeRedis(withAdminRequest(deps, context.request), action, appIdOf(context))
@@ -75,7 +81,8 @@ export function redisApi(deps: RedisDeps): RouteHandlers {
   return {
     'GET /fnd/v1/apps/:app_id/redis': describe,
     'PUT /fnd/v1/apps/:app_id/redis': change('enable'),
-    'DELETE /fnd/v1/apps/:app_id/redis': change('disable'),
+    'DELETE /fnd/v1/apps/:app_id/redis': context =>
+      change(context.query.keep_keys === 'true' ? 'suspend' : 'disable')(context),
     'GET /fnd/v1/apps/:app_id/redis/url': urls,
     'POST /fnd/v1/apps/:app_id/redis/flush': change('flush'),
     'POST /fnd/v1/apps/:app_id/redis/rotate': change('rotate'),

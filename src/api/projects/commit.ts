@@ -64,7 +64,7 @@ export async function commitProject(
   await recordCompletion(deps, input)
   await deps.wantedFiles.waitForStep(deps.adminRequest, plan.fns)
   await addNewSubfolders(deps, plan.fns)
-  if (plan.redis === 'disable') await changeRedis(deps, 'disable', plan.app.id)
+  if (plan.redis && plan.redis !== 'enable') await changeRedis(deps, plan.redis, plan.app.id)
   if (plan.changedFns.length === 0) await deps.adminRequest.reviewUnchanged(plan.app.id)
   // The versions are read now, because a later change may replace them while the services start.
   const stored = plan.fns.map(fn => ({ id: fn.id, name: fn.name, version: versionOf(deps, fn) }))

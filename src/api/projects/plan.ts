@@ -3,6 +3,7 @@
 import { type ErrorCode, FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/instances/trial.ts'
 import { runsOnce } from '../../model/images/service.ts'
+import { keptKeysSince } from '../../model/kept-keys.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
 import { hasPrivatePorts } from '../../model/network/private-ports.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
@@ -81,6 +82,12 @@ export interface Known {
   readonly onlyTriggers?: boolean
 }
 
+const redisDetails = {
+  enable: 'redis enabled',
+  suspend: 'redis disabled, and its keys kept',
+  disable: 'redis disabled and its keys deleted',
+}
+
 /** Only reads the state. Throws an `FndError` that names the invalid function. */
 export class Plan {
   readonly input: ProjectInput
@@ -92,7 +99,7 @@ export class Plan {
   /** The functions whose instances will differ, as they will be. */
   readonly changedFns: Fn[] = []
   /** The change to Redis. It is not in `commands`, because trial starts already need Redis. */
-  readonly redis: 'enable' | 'disable' | undefined
+  readonly redis: 'enable' | 'suspend' | 'disable' | undefined
   /** By the id of a function: the trigger whose address the deploy reports. */
   readonly mainTriggerIds = new Map<string, string>()
   /** The source that each changed trigger had before, by the id of the trigger. */
@@ -196,14 +203,16 @@ export class Plan {
     return app
   }
 
-  /** Not even `prune` disables Redis, since that deletes data. */
+  /** Not even `prune` turns Redis off, since a command may have enabled it. */
   #planRedis(): Plan['redis'] {
     const { redis } = this.input
     const isEnabled = this.#deps.state.redisApp(this.app.id) !== undefined
     if (redis === undefined || redis === isEnabled) return undefined
     if (this.changes.length === 0) this.#recordChange('update', [])
-    this.changes[0]?.details.push(redis ? 'redis enabled' : 'redis disabled and its keys deleted')
-    return redis ? 'enable' : 'disable'
+    const off = this.#deps.state.clusterVersion() < keptKeysSince ? 'disable' : 'suspend'
+    const action = redis ? 'enable' : off
+    this.changes[0]?.details.push(redisDetails[action])
+    return action
   }
 
   #planFn(given: ProjectFn, old: Fn | undefined): Fn {

@@ -60,6 +60,8 @@ export function projectsApi(
       if (body.check_required || !body.dry_run)
         await deps.adminRequest.checkNodes({ type: 'batch', commands: draft.commands })
       if (body.dry_run) {
+        // The user must be asked about all databases before the first step changes anything.
+        if (body.check_required) await deps.adminRequest.checkDiscards(draft.commands)
         announceRestarts(deps, draft)
         return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
       }

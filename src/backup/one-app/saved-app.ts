@@ -9,7 +9,7 @@ import type { SecretBox } from '../../store/secrets.ts'
 import { apps } from '../../store/state/kinds/apps.ts'
 import { fns } from '../../store/state/kinds/fns.ts'
 import { pendingFnsOf } from '../../store/state/kinds/pending-fns.ts'
-import { findRedisApp, type RedisApp } from '../../store/state/kinds/redis.ts'
+import { findKeptKeys, findRedisApp, type KeptKeys } from '../../store/state/kinds/redis.ts'
 import { registries } from '../../store/state/kinds/registries.ts'
 import { findRollout } from '../../store/state/kinds/rollouts.ts'
 import { ownerOfSecret, secrets } from '../../store/state/kinds/secrets.ts'
@@ -57,7 +57,9 @@ export interface SavedApp {
   readonly secretTimes: SecretTimes
   readonly logins: readonly SavedLogin[]
   readonly fns: readonly SavedFn[]
-  readonly redis: RedisApp | undefined
+  readonly redis: KeptKeys | undefined
+  /** Redis is turned off, and `redis` names the keys that it has kept. */
+  readonly isRedisOff: boolean
   readonly volumes: readonly SavedVolume[]
 }
 
@@ -114,7 +116,8 @@ export function readSavedApp(rows: Rows, box: SecretBox, name: string): SavedApp
       return { host, username, updatedMs, ...JSON.parse(secret) }
     }),
     fns: savedFns.map(readFn),
-    redis: findRedisApp(rows, appId),
+    redis: findRedisApp(rows, appId) ?? findKeptKeys(rows, appId),
+    isRedisOff: findKeptKeys(rows, appId) !== undefined,
     volumes: volumesOf(rows, name),
   }
 }

@@ -11,7 +11,7 @@ import type { StoredRows } from '../../redis/replication/rows/ranges.ts'
 import { Spaces } from '../../redis/replication/rows/spaces.ts'
 import type { Args } from '../../redis/types.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
-import type { RedisApp } from '../../store/state/kinds/redis.ts'
+import type { KeptKeys } from '../../store/state/kinds/redis.ts'
 
 /** Returns the reply in RESP2. */
 export type SavedKeys = (command: Args) => Bytes
@@ -20,7 +20,7 @@ const unlimited = Number.POSITIVE_INFINITY
 const limits = { appBytes: unlimited, valueBytes: unlimited, scriptSteps: 0, scriptMemoryBytes: 0 }
 const ports = { random: Math.random, countSubscribers: () => 0 }
 
-export function openSavedKeys(stored: StoredRows, { appId, generation }: RedisApp): SavedKeys {
+export function openSavedKeys(stored: StoredRows, { appId, generation }: KeptKeys): SavedKeys {
   const overlay = new Overlay(stored, '')
   const spaces = new Spaces(overlay, 0)
   spaces.setApps(new Map([[appId, generation]]))

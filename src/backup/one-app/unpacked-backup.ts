@@ -22,7 +22,7 @@ import { restoreBackup } from '../../store/snapshot/restore.ts'
 import { pathOfSection } from '../../store/snapshot/sections.ts'
 import { ownCommandVersion } from '../../store/state/codec.ts'
 import { StateDb } from '../../store/state/db.ts'
-import type { RedisApp } from '../../store/state/kinds/redis.ts'
+import type { KeptKeys } from '../../store/state/kinds/redis.ts'
 import { raiseClusterVersion } from '../../store/state/migrate.ts'
 import { packEntries } from '../../volumes/copying/archive.ts'
 import { type ExcerptReader, entriesOfExcerpt } from '../../volumes/copying/reading.ts'
@@ -75,7 +75,7 @@ export class UnpackedBackup implements AsyncDisposable {
   }
 
   /** Undefined if no app has ever had a key. */
-  keysOf(app: RedisApp): SavedKeys | undefined {
+  keysOf(app: KeptKeys): SavedKeys | undefined {
     const path = join(this.#dir, 'store', 'redis.mdb')
     if (!existsSync(path)) return undefined
     this.#redis ??= new LmdbRedis(path, true)

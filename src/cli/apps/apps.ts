@@ -7,7 +7,7 @@ import type { BodyOf } from '../../wire/client.ts'
 import type { WireNetworkGap, WireTrigger } from '../../wire/objects.ts'
 import { describeRemoval, listBacklogs } from '../backlogs.ts'
 import { changeAndWait } from '../changes.ts'
-import { confirmOnTerminal, yesOption } from '../confirm.ts'
+import { requireConsent, yesOption } from '../confirm.ts'
 import { keyJson, keyValue, noWaitOption } from '../flags/options.ts'
 import { countByKind } from '../fn-kinds.ts'
 import { type AppWithUse, quotaFields, quotaFlag, withQuotaUse } from '../limits/quota.ts'
@@ -169,7 +169,7 @@ function addRemove(apps: CliCommand): void {
 async function removeApp(
   session: Session,
   name: string,
-  { recursive, yes }: { readonly recursive?: boolean; readonly yes?: boolean },
+  { recursive }: { readonly recursive?: boolean },
 ): Promise<void> {
   const { client, terminal } = session
   const app = await requireApp(client, name)
@@ -184,10 +184,10 @@ async function removeApp(
   const losses = [fns.length > 0 && (await countByKind(client, fns)), secrets, keys]
     .filter(Boolean)
     .join(', ')
-  if (losses !== '' && !yes) {
+  if (losses !== '') {
     const advice = keys === undefined ? '' : `\n${exportAdvice(app.name)}`
     const loss = `This deletes the app ${app.name} with ${losses}. Volumes are kept.${advice}`
-    await confirmOnTerminal(terminal, loss, app.name)
+    await requireConsent(session, { loss, action: 'deleting an app', word: app.name })
   }
   const queues = (await listBacklogs(client)).filter(
     one => !one.deleted && one.function?.startsWith(`${app.name}/`),

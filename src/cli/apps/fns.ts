@@ -44,6 +44,7 @@ import {
   listTriggersOf,
   withDomainColumn,
 } from './domains.ts'
+import { confirmLossOfSecrets } from './losses.ts'
 import { addScale, processFields } from './processes.ts'
 
 export function addFns(program: CliCommand): void {
@@ -195,9 +196,11 @@ function addRemove(fns: CliCommand): void {
     .alias('delete')
     .description('delete a service or function, and its triggers')
     .argument('<app/fn>', fnArgumentHelp)
+    .option(...yesOption)
     .example('fnd fns rm shop/pay', 'delete pay of the app shop')
     .run(async (session, path: string) => {
-      const { fn } = await requireFn(session.client, path)
+      const { app, fn } = await requireFn(session.client, path)
+      await confirmLossOfSecrets(session, app.name, [fn])
       const queues = (await listBacklogs(session.client)).filter(one => one.fn_id === fn.id)
       const noun = nounOf(await fetchKind(session.client, fn))
       await session.client.request('DELETE /v2/fns/:fn_id', { fn_id: fn.id })

@@ -6,6 +6,7 @@ import { functionSettings } from '../../model/settings/function-settings.ts'
 import { annotationKeyOf } from '../../model/settings/setting.ts'
 import type { WireProcessType } from '../../wire/functions.ts'
 import { changeAndWait } from '../changes.ts'
+import { yesOption } from '../confirm.ts'
 import type { Deployed } from '../deploy/types.ts'
 import { fetchRunningFn, requireFn } from '../objects.ts'
 import type { CliCommand } from '../session.ts'
@@ -18,6 +19,7 @@ export function addScale(fns: CliCommand): void {
     .description("set how many processes of a Procfile's types run in the cluster")
     .argument('<app/fn>', 'web service, as app/name or just its name')
     .argument('<type=count...>', 'counts to change; those of other types stay')
+    .option(...yesOption)
     .example('fnd fns scale shop/web worker=3 clock=0', 'three workers, no clock')
     .run(async (session, path: string, pairs: readonly string[]) => {
       const given = setting.type.read(pairs.join())

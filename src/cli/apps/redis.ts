@@ -1,7 +1,7 @@
 import { isLoopback } from '../../base/parse/address.ts'
 import type { WireRedis } from '../../wire/redis.ts'
 import { changeAndWait } from '../changes.ts'
-import { confirmOnTerminal, yesOption } from '../confirm.ts'
+import { requireConsent, yesOption } from '../confirm.ts'
 import { noWaitOption } from '../flags/options.ts'
 import { requireApp } from '../objects.ts'
 import { formatFields, printTable } from '../output/table.ts'
@@ -52,16 +52,14 @@ export function addRedis(program: CliCommand): void {
   for (const { name, description, route, done } of changes) {
     const deletesKeys = name === 'flush' || name === 'disable'
     const command = add(name, description).option(...yesOption)
-    command.run(async (session, app: string, { yes }: { readonly yes?: boolean }) => {
+    command.run(async (session, app: string) => {
       const { client, terminal } = session
       const input = await appInput(session, app)
       const keys = deletesKeys ? await describeKeys(client, input.app_id) : undefined
-      if (keys !== undefined && !yes)
-        await confirmOnTerminal(
-          terminal,
-          `This deletes ${keys} of ${app}.\n${exportAdvice(app)}`,
-          app,
-        )
+      if (keys !== undefined) {
+        const loss = `This deletes ${keys} of ${app}.\n${exportAdvice(app)}`
+        await requireConsent(session, { loss, action: 'deleting keys', word: app })
+      }
       const state = await changeAndWait(session, route, input)
       if (keys !== undefined) terminal.note(`deleted ${keys}`)
       const notes = name === 'enable' ? notConnected(state).map(text => `note: ${text}`) : []
@@ -127,7 +125,10 @@ export function mebibytes(bytes: number): string {
 }
 
 function describe(app: string, state: WireRedis): string {
-  if (!state.enabled) return `Redis is not enabled for ${app}; enable it: fnd redis enable ${app}`
+  if (!state.enabled) {
+    const kept = state.kept_keys === undefined ? '' : ', and its keys are kept'
+    return `Redis is not enabled for ${app}${kept}; enable it: fnd redis enable ${app}`
+  }
   return formatFields([
     ['address', state.address],
     ['keys', String(state.keys ?? 'unknown without a leader')],

@@ -7,6 +7,7 @@ import { remarksOf } from '../../offsite/remarks.ts'
 import { damageHint } from '../../offsite/warnings.ts'
 import { ageText, sizeText } from '../../volumes/messages/texts.ts'
 import type { WireOffsite } from '../../wire/offsite.ts'
+import { requireConsent, yesOption } from '../confirm.ts'
 import { formatFields, formatTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'
 import {
@@ -65,6 +66,7 @@ export function addOffsite(program: CliCommand): void {
   offsite
     .command('release')
     .description('let points expire whose data this cluster did not start from')
+    .option(...yesOption)
     .example('fnd offsite release', 'after a restore with --at, once nothing newer is needed')
     .run(release)
   offsite
@@ -209,6 +211,12 @@ async function verify(session: Session): Promise<void> {
 }
 
 async function release(session: Session): Promise<void> {
+  const { points } = await session.client.request('GET /fnd/v1/offsite')
+  const count = points.filter(one => one.is_protected).length
+  if (count > 0) {
+    const loss = `This lets ${countOf(count, 'protected point')} expire, with data that this cluster does not have.`
+    await requireConsent(session, { loss, action: 'releasing points', word: 'release' })
+  }
   const offsite = await followJob(session, 'release')
   await session.print(offsite, () => 'no point is protected any more; all expire by the usual rule')
   if (offsite.failure !== null) session.terminal.note(`warning: ${offsite.failure}`)

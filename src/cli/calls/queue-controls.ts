@@ -10,10 +10,12 @@ import type { InputOf } from '../../wire/client.ts'
 import { listBacklogs } from '../backlogs.ts'
 import { bodyFrom } from '../body.ts'
 import { changeAndFollow } from '../changes.ts'
+import { yesOption } from '../confirm.ts'
 import { fnArgumentHelp } from '../flags/options.ts'
 import { requireFn } from '../objects.ts'
 import type { CliCommand, Session } from '../session.ts'
 import { printAccepted } from './call.ts'
+import { confirmLossOfCall, confirmLossOfCalls } from './call-losses.ts'
 import {
   addFilterOptions,
   callIdOf,
@@ -63,7 +65,7 @@ export function addQueueControls(calls: CliCommand): void {
       command
         .option('--to <app/fn>', 'run them in this function instead')
         .addOption(new Option('-d, --data <text>', input).conflicts(['failed', 'state', 'key']))
-    }
+    } else command.option(...yesOption)
     command
       .example(`fnd calls ${verb} ${exampleId}`, 'one call')
       .example(`fnd calls ${verb} ${example[0]}`, example[1])
@@ -100,6 +102,7 @@ async function changeOne(
     const flags = verb === 'cancel' ? '--state or --key' : '--failed, --state or --key'
     throw new CliError('usage', `pass a call id, or select calls with ${flags}`)
   }
+  if (verb !== 'redrive') await confirmLossOfCall(session, verb, callIdOf(id))
   if (verb === 'cancel') {
     return session.print(
       await client.request('DELETE /fnd/v1/calls/:call_id', { call_id: callIdOf(id) }),
@@ -164,6 +167,7 @@ async function changeMatching(
     ? (`failed-calls/${verb}` as const)
     : (`matching-calls/${verb}` as const)
   const filter = await filterQuery(session, path, isAllFailed ? {} : options)
+  if (verb !== 'redrive') await confirmLossOfCalls(session, verb, filter, path)
   const query = { ...filter, to: to === undefined ? undefined : await targetIdOf(session, to) }
   const result = await session.client.request(`POST /fnd/v1/${route}`, { query })
   const { count, skipped, early } = result

@@ -1,4 +1,5 @@
 import { CliError } from '../../base/cli-error.ts'
+import { yesOption } from '../confirm.ts'
 import type { CliCommand, Session } from '../session.ts'
 
 export function addLeave(program: CliCommand): void {
@@ -7,6 +8,7 @@ export function addLeave(program: CliCommand): void {
     .description('remove the node at --url from its cluster, and stop it')
     .option('--force', 'do not wait for running migrations and scheduled commands')
     .option('--no-wait', 'return without waiting for the node to leave')
+    .option(...yesOption)
     .example('fnd leave', 'hand over leadership, finish calls, exit')
     .example('fnd leave --url https://n3.example.com', 'remove another node')
     .run(async (session, options: { wait?: boolean; force?: boolean }) => {

@@ -3,6 +3,7 @@ import { nearNames } from '../../base/near.ts'
 import type { WireNode, WireNodes } from '../../wire/cluster.ts'
 import { waitForVolumesToLeave } from '../apps/volumes/drain.ts'
 import type { FndClient } from '../client.ts'
+import { yesOption } from '../confirm.ts'
 import { formatTable, printTable } from '../output/table.ts'
 import { printable } from '../output/terminal-text.ts'
 import type { CliCommand, Session } from '../session.ts'
@@ -119,6 +120,7 @@ function addDrain(nodes: CliCommand): void {
     .description('send a node no new calls; it gives up leadership and, if possible, its vote')
     .argument('<node>', 'node name or id')
     .option('--force', 'do not wait for running commands, or for members of replica groups')
+    .option(...yesOption)
     .example('fnd nodes drain n2', 'drain the node named n2')
     .run(async (session, word: string, { force }: { force?: boolean }) => {
       const { id } = await requireNode(session.client, word)
@@ -161,6 +163,7 @@ function addRemove(nodes: CliCommand): void {
     .argument('<node>', 'node name or id')
     .option('--force', 'remove an unreachable node, and list the data that is lost with it')
     .option('--no-wait', 'return without waiting for the removal to finish')
+    .option(...yesOption)
     .example('fnd nodes rm n3', 'the node finishes its calls first')
     .example(
       'fnd nodes rm --force n3',

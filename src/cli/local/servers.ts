@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ignoreCodes } from '../../base/errors.ts'
 import type { ClientConfig } from '../../config/config.ts'
-import { findServer, findServers } from '../../config/local-servers.ts'
+import { findServer, findServerOfData, findServers } from '../../config/local-servers.ts'
 import { servicePaths } from '../../config/service.ts'
 import { isThisHost } from '../../config/this-host.ts'
 import { type LocalTrust, readLocalTrust } from '../../tls/local-trust.ts'
@@ -13,6 +13,7 @@ import { hasService } from '../service/find.ts'
 
 export const localServers: LocalServers = {
   locate(given) {
+    if (given.dataDir !== undefined && !given.isUrlGiven) return withServerOf(given.dataDir, given)
     const config = withService(given)
     const url = serverUrl(config)
     const adminUrl = given.isUrlGiven ? undefined : findServer(config.stateDir, url)?.adminUrl
@@ -44,6 +45,17 @@ export const localServers: LocalServers = {
   },
 }
 
+/** Selects the server of this directory, or none, because any other has other data. */
+function withServerOf(dataDir: string, given: ClientConfig): ClientConfig {
+  const server = findServerOfData(dataDir, [given.stateDir, servicePaths.stateDir])
+  if (server === undefined) return { ...given, hasNoServer: true }
+  const url = server.adminUrl ?? server.url
+  // The directory that has the record, by which `trust` finds the main listener.
+  const stateDir = [given.stateDir, servicePaths.stateDir].find(dir => findServer(dir, url))
+  const config = { ...given, url, stateDir: stateDir ?? dataDir, dataDirs: [dataDir] }
+  return { ...config, token: config.token ?? localToken(config) }
+}
+
 /** Points root's `config` at the running service, unless it already selects another server. */
 function withService(config: ClientConfig): ClientConfig {
   const { stateDir } = servicePaths
@@ -53,11 +65,9 @@ function withService(config: ClientConfig): ClientConfig {
   }
   const [service] = findServers(stateDir)
   if (service === undefined) return config
-  // The last directory is the default one; FND_DATA comes before it.
-  const isOtherData = config.dataDirs.slice(0, -1).some(dir => dir !== service.dataDir)
   const hasOwnServer =
     serverUrl(config) !== config.url || findServer(config.stateDir, config.url) !== undefined
-  if (isOtherData || hasOwnServer) return config
+  if (hasOwnServer) return config
   return { ...config, stateDir, url: service.url, isUrlGiven: true }
 }
 

@@ -2,13 +2,14 @@
 
 import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { keptKeysSince } from '../../model/kept-keys.ts'
 import { dependencyErrorOf } from '../../model/services/order.ts'
 import type { WireBacklog } from '../../wire/calls.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
-import { describeKeys, exportAdvice } from '../apps/losses.ts'
+import { confirmLossOfSecrets, describeKeys, exportAdvice } from '../apps/losses.ts'
 import { listPendingSecrets } from '../apps/secret-owners.ts'
 import { listBacklogs } from '../backlogs.ts'
-import { confirmOnTerminal } from '../confirm.ts'
+import { requireConsent } from '../confirm.ts'
 import { pathWarning } from '../deploy/flags/address-check.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { hintAtRedis } from '../deploy/plan/redis-hint.ts'
@@ -148,13 +149,13 @@ export async function targetOf(
     return { name, isLabelled: true, annotations, build, fields }
   })
   const backlogs = prune || isDry ? await listBacklogs(client) : []
-  const names = new Set(fns.map(({ name }) => name))
-  const dropped = project.isWhole ? storedFns.filter(({ name }) => !names.has(name)) : []
+  const dropped = storedFns.filter(old => project.isWhole && !fns.some(fn => fn.name === old.name))
   if (project.isWhole)
     for (const text of renameWarnings(storedFns, project.fns)) terminal.note(text)
   const left = prune ? await listLeftBehind(client, app.name, dropped) : []
   const pendingSecrets =
     storedApp && left.length > 0 ? await listPendingSecrets(client, storedApp.id) : []
+  if (prune && !isDry) await confirmLossOfSecrets(session, app.name, dropped, pendingSecrets)
   const keptPaths = prune ? [] : dropped.map(({ name }) => `${app.name}/${name}`)
   // A stage's first deploy may fail halfway, and its next one must then not need --force.
   const isFirst = storedApp === undefined || (storedFns.length === 0 && project.stage !== undefined)
@@ -198,16 +199,20 @@ function checkDependencies(
   }
 }
 
+/** Until all nodes are upgraded, a cluster cannot keep the keys of a Redis that is turned off. */
 async function confirmLossOfKeys(
-  { client, terminal }: Session,
+  session: Session,
   name: string,
-  { isDry, watch }: ProjectOptions,
+  { isDry }: ProjectOptions,
 ): Promise<void> {
+  const { client, terminal } = session
+  if (client.clusterVersion >= keptKeysSince) return
   const app = await findApp(client, name)
   const keys = app && (await describeKeys(client, app.id))
   if (keys === undefined) return
-  terminal.note(`warning: "redis: false" deletes ${keys} of ${name}`)
-  if (!isDry && !watch) await confirmOnTerminal(terminal, exportAdvice(name), name)
+  terminal.note(`warning: "redis: false" deletes ${keys} of ${name}, until all nodes are upgraded`)
+  if (isDry) return
+  await requireConsent(session, { loss: exportAdvice(name), action: 'deleting keys', word: name })
 }
 
 /** Also true for a function that only `--prune` would remove, which is kept without details. */

@@ -2,7 +2,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import { changeAndFollow } from '../changes.ts'
-import { confirmOnTerminal } from '../confirm.ts'
+import { isInteractive, requireWord } from '../confirm.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import type { Session } from '../session.ts'
 import type { Project } from './load.ts'
@@ -23,8 +23,9 @@ export async function checkStage(
     throw new CliError('usage', clash.message, { hint })
   }
   terminal.note(`warning: ${clash.message}; ${clash.hint}`)
-  if (!isDry && !flags.yes && !flags.watch)
-    await confirmOnTerminal(terminal, 'This deploy may go to the wrong app.', project.name)
+  if (isDry || flags.yes || flags.watch || !isInteractive(terminal)) return
+  terminal.note('This deploy may go to the wrong app.')
+  await requireWord(project.name)
 }
 
 /**

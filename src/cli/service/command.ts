@@ -1,5 +1,6 @@
 import { Option } from 'commander'
 import { servicePaths } from '../../config/service.ts'
+import { yesOption } from '../confirm.ts'
 import { wholeSeconds } from '../flags/options.ts'
 import type { CliCommand } from '../session.ts'
 
@@ -31,6 +32,7 @@ export function addService(program: CliCommand): void {
       'how long to wait for the node to be ready (default: 2m)',
       wholeSeconds,
     )
+    .option(...yesOption)
     .example('sudo ./fnd service install', 'the first node; run it again to upgrade')
     .example('sudo ./fnd service install --join 10.0.0.1:8081 --join-token fnd-…', 'another node')
     .example('sudo fnd service install --acme fn.example.com', 'change one setting and restart')
@@ -42,6 +44,7 @@ export function addService(program: CliCommand): void {
     .command('uninstall')
     .description('stop and remove the service, but keep its data, settings and backups')
     .configureHelp({ showGlobalOptions: false })
+    .option(...yesOption)
     .example('sudo fnd service uninstall', 'on a cluster member, run fnd leave first')
     .run(async session => {
       const { uninstallService } = await import('./uninstall.ts')

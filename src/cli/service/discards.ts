@@ -8,7 +8,9 @@ import { serviceState } from './systemctl.ts'
 /** Containers outlive an upgrade, but not a stop. Throws `CliError` if the user declines. */
 export async function confirmDiscards(session: Session, change: 'upgrade' | 'stop'): Promise<void> {
   if ((await serviceState()).ActiveState !== 'active') return
-  const { client } = new Session(session.host, { context: localContext })
+  // FND_DATA may name the directory that the service gets next.
+  const host = { ...session.host, env: { ...session.host.env, FND_DATA: undefined } }
+  const { client } = new Session(host, { context: localContext })
   const all = await listDiscards(client, { own_node: 'true' })
   const ended = all.filter(one => change === 'stop' || !one.is_container)
   await session.discards.confirm(ended.map(({ warning }) => warning))

@@ -107,10 +107,11 @@ export function beginWork(opening: AsyncDisposableStack, node: Api, server: List
   cluster.announce(server.port)
   const { adminUrl } = adminPorts
   const record = { url, adminUrl, dataDir: config.dataDir, pid: process.pid }
-  const forget = writeUnlessFull(log, "the server's address", () =>
-    announceServer(config.stateDir, record),
-  )
-  if (forget !== undefined) opening.defer(forget)
+  // With FND_DATA, a command finds the record in the data directory, whatever its user's home is.
+  for (const dir of new Set([config.stateDir, config.dataDir])) {
+    const forget = writeUnlessFull(log, "the server's address", () => announceServer(dir, record))
+    if (forget !== undefined) opening.defer(forget)
+  }
   const { floorWarning } = cluster.gate
   if (floorWarning && cluster.wasMember) log.warn(`${floorWarning.message}; ${floorWarning.hint}`)
   cluster.gate.whenAtFloor(() => {

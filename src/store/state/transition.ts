@@ -123,6 +123,7 @@ function appAfter(stored: Stored, old: AppState | undefined, step: Command): App
     }
     case 'redis.enable':
     case 'redis.disable':
+    case 'redis.suspend':
       return { ...old, hasRedis: () => step.type === 'redis.enable' }
     case 'secrets.update': {
       const kept = [...old.secretsOf(step.fnId)].filter(([name]) => !step.unset.includes(name))

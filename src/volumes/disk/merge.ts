@@ -50,16 +50,11 @@ export function mergeInto(
   names: readonly string[],
   options: MergeOptions = {},
 ): Merged {
-  const [name, ...others] = readdirSync(source).sort()
-  const logs = name === undefined ? [] : findLogSuffixes(join(source, name))
-  if (name === undefined || others.length > logs.length)
-    throw refusal('expected one file or directory')
-  const from = join(source, name)
+  const to = join(base, ...names)
   const parents = names.map((_, count) => join(base, ...names.slice(0, count)))
   const obstacle = parents.find(path => kindOf(path) === 'other')
   if (obstacle !== undefined) throw refusal(`${basename(obstacle)} is not a directory`)
-  const to = join(base, ...names)
-  const target = kindOf(from) === 'other' && kindOf(to) === 'directory' ? join(to, name) : to
+  const { from, target, logs } = locate(source, to)
   const isVolume = options.replaceDirectory !== undefined
   const plan = new DatabasePlan({
     from: latin1Of(from),
@@ -81,6 +76,42 @@ export function mergeInto(
     isReplaced: plan.replaced.has(path),
   }))
   return { logs: logs.map(suffix => target + suffix), databases }
+}
+
+export interface Replaced {
+  /** Missing for the journal of a replaced database, which is only deleted. */
+  readonly from: Buffer
+  readonly to: Buffer
+}
+
+/** Lists the files that `mergeInto(source, to, [])` would replace or delete. */
+export function* findReplaced(source: string, to: string): Generator<Replaced> {
+  const { from, target } = locate(source, to)
+  yield* walkReplaced(Buffer.from(from), Buffer.from(target))
+}
+
+function* walkReplaced(from: Buffer, to: Buffer): Generator<Replaced> {
+  if (kindOf(to) === 'other') yield { from, to }
+  if (kindOf(from) !== 'directory') {
+    // A journal that has a counterpart in a copied directory is listed a second time.
+    for (const suffix of isDatabase(from) ? sqliteLogSuffixes : [])
+      if (kindOf(append(to, suffix)) === 'other')
+        yield { from: append(from, suffix), to: append(to, suffix) }
+  } else if (kindOf(to) === 'directory') {
+    for (const name of readdirSync(from, 'latin1'))
+      yield* walkReplaced(append(from, `/${name}`), append(to, `/${name}`))
+  }
+}
+
+/** Finds the one entry of `source`, the suffixes of its logs, and the path that it gets. */
+function locate(source: string, to: string): { from: string; target: string; logs: string[] } {
+  const [name, ...others] = readdirSync(source).sort()
+  const logs = name === undefined ? [] : findLogSuffixes(join(source, name))
+  if (name === undefined || others.length > logs.length)
+    throw refusal('expected one file or directory')
+  const from = join(source, name)
+  const target = kindOf(from) === 'other' && kindOf(to) === 'directory' ? join(to, name) : to
+  return { from, target, logs }
 }
 
 /** Throws `FndError` for anything that would stop the copy halfway. */

@@ -65,10 +65,10 @@ describe('the command line', () => {
     expect(await work.get(fn.url)).toBe(`url ${rotated}`)
     using second = await TestClient.open(rotated)
     expect(await second.call('GET', 'a')).toBe('1')
-    await work.ok('redis flush life')
+    await work.ok('redis flush life --yes')
     expect(await second.pipeline('GET a', 'SET a 2')).toEqual([null, 'OK'])
 
-    await work.ok('redis disable life')
+    await work.ok('redis disable life --yes')
     await second.closed()
     expect(await work.get(fn.url)).toBe('url undefined')
     using refused = new TestClient(rotated)
@@ -103,8 +103,19 @@ describe('the command line', () => {
     await work.ok('export out --app yaml')
     expect(readFileSync(join(work.dir, 'out/yaml/app.yaml'), 'utf8')).toContain('redis: true')
     work.write({ 'app.yaml': project('redis: false'), 'n.js': 'export default () => 1' })
-    expect(await work.ok('deploy')).toContain('~ app yaml: redis disabled and its keys deleted')
+    expect(await work.ok('deploy')).toContain('~ app yaml: redis disabled, and its keys kept')
     expect(await work.ok('diff out')).toContain('~ app yaml: redis enabled')
+    expect(await work.json('redis info yaml')).toEqual({ enabled: false, kept_keys: 1 })
+    expect(await work.fails('redis disable yaml')).toContain('1 Redis key')
+    await work.ok('backup off.fnd')
+    await work.ok('deploy out')
+    expect(await work.get('/t/yaml/n')).toBe('2')
+
+    await work.ok('restore off.fnd --app yaml --yes')
+    expect(await work.json('redis info yaml')).toEqual({ enabled: false, kept_keys: 1 })
+    await work.ok('redis disable yaml --yes')
+    await work.ok('deploy out')
+    expect(await work.get('/t/yaml/n')).toBe('1')
   })
 
   test('a deploy suggests Redis for a client library without a URL', async () => {

@@ -176,6 +176,7 @@ class Model {
       case 'redis.rotate':
       case 'redis.flush':
       case 'redis.disable':
+      case 'redis.suspend':
         throw new Error(`${given.type} is tested in test/redis`)
       case 'token.create':
       case 'token.use':

@@ -152,8 +152,8 @@ test('a learner is not promoted while a file cannot be copied, and status says s
   const table = (await cli(second, 'nodes')).stdout
   expect(table).toMatch(/leader .* all\n.*learner .* 1 missing\n.*learner .* 1 missing\n/)
 
-  expect((await cli(first, 'calls', 'cancel', id)).code).toBe(0)
-  expect((await cli(first, 'calls', 'drop', id)).code).toBe(0)
+  expect((await cli(first, 'calls', 'cancel', '--yes', id)).code).toBe(0)
+  expect((await cli(first, 'calls', 'drop', '--yes', id)).code).toBe(0)
   await cluster.waitUntilHealthy()
   await waitForStatus(first, (_, code) => code === 0)
 }, 180_000)

@@ -63,8 +63,8 @@ test('when all disks are full the leader stays, and deletions still work', async
   )
   expect((await enqueue(n1, fn.id)).status).toBe(507)
   expect((await n2.request('POST', '/v2/apps', { name: 'more' })).status).toBe(507)
-  expect(await n2.cli('calls', 'cancel', callId)).toMatchObject({ code: 0 })
-  expect(await n3.cli('calls', 'drop', callId)).toMatchObject({ code: 0 })
+  expect(await n2.cli('calls', 'cancel', '--yes', callId)).toMatchObject({ code: 0 })
+  expect(await n3.cli('calls', 'drop', '--yes', callId)).toMatchObject({ code: 0 })
   await Bun.sleep(2500)
   expect(await n1.status()).toMatchObject({ code: 6, leader_name: 'n1', term })
 

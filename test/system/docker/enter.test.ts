@@ -169,7 +169,7 @@ test('a scheduled dump works inside, and fails beside the server in spite of gzi
   await addSchedule('shop/db', sleepersLine(seconds))
   const running = (await work.ok('schedules run shop/db own')).trim()
   await until(() => countSleepers(seconds) === 3, 'the command runs', waitMs)
-  await work.ok(`calls cancel ${running}`)
+  await work.ok(`calls cancel ${running} --yes`)
   await until(() => countSleepers(seconds) === 0, 'its processes are gone', waitMs)
 })
 

@@ -66,7 +66,7 @@ test('a schedule waits for its background processes, which get its stop signal',
   await prints(first, 'sent 2')
   const second = await run(`(trap 'echo left $((1 + 2)); exit' TERM; sleep 600 & wait) &`)
   await prints(second, 'waiting for the background processes')
-  await work.ok(`calls cancel ${second}`)
+  await work.ok(`calls cancel ${second} --yes`)
   await prints(second, 'left 3')
 })
 

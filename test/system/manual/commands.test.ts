@@ -171,21 +171,15 @@ async function importOverExistingKeys(): Promise<void> {
   await shop.check()
 }
 
-/** A project file disables Redis, after it has said what goes. */
+/** A project file turns Redis off, and on again with its keys. */
 async function disableRedisInProject(): Promise<void> {
   const project = (line: string) => ({
     'app.yaml': `name: shop\n${redis('Managing it').command(line)}\n${paymentEntry}`,
   })
-  await operator.run(`rm shop.resp; ${redis('Export').command('redis export')}`)
   operator.work.write(project('redis: false'))
-  const keys = `${shop.expected.keys.length} Redis keys`
-  expect(await operator.run('! fnd deploy', { answer: 'no' })).toContain(keys)
-  expect(await shop.read('keys')).toEqual(shop.expected.keys)
-  expect(await operator.run('fnd deploy')).toContain(keys)
+  expect(await operator.run('fnd deploy')).toContain('its keys kept')
   operator.work.write(project('redis: true'))
   await operator.run('fnd deploy; rm app.yaml')
-  expect(await shop.read('keys')).toEqual([])
-  await operator.run('fnd redis import shop shop.resp')
   await shop.check()
 }
 
@@ -200,13 +194,15 @@ async function cancelAndDropCalls(): Promise<void> {
   const { server } = operator
   const withdrawn = await enqueue(shop.url('payment'), '', { 'fnd-key': 'customer-17' })
   const invalid = await enqueue(shop.url('payment'), 'invalid')
-  await operator.run(background('Holding calls during an outage').block('cancel'))
+  await operator.run(background('Holding calls during an outage').block('cancel'), {
+    answer: 'cancel',
+  })
   expect((await stateOf(server, withdrawn)).state).toBe('cancelled')
   expect((await waitForResult(server, invalid)).state).toBe('failed')
 
   await operator.run('fnd calls pause shop/payment')
   await shop.write()
-  await operator.run(background('Handling failures').command('calls drop'))
+  await operator.run(background('Handling failures').command('calls drop'), { answer: 'drop' })
   expect((await server.request('GET', `/fnd/v1/calls/${invalid.id}`)).status).toBe(404)
   await shop.check()
 }

@@ -16,10 +16,10 @@ test("a deleted app's files stay until its volume is removed", async () => {
   const listFiles = () => operator.run(`${deploy} > /dev/null 2>&1; fnd exec shop/db -- ls data`)
   await operator.run(`${deploy}\nfnd exec shop/db -- touch data/invoice`)
 
-  await operator.run(steps.command('apps rm'))
+  await operator.run(steps.command('apps rm'), { answer: 'shop' })
   expect(await operator.run('fnd apps list')).not.toContain('shop ')
   expect(await listFiles()).toContain('invoice')
 
-  await operator.run(`${steps.command('apps rm')}\n${steps.command('volumes rm shop')} --yes`)
+  await operator.run(`${steps.command('apps rm')} --yes\n${steps.command('volumes rm shop')} --yes`)
   expect(await listFiles()).not.toContain('invoice')
 }, 300_000)

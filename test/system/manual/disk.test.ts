@@ -65,7 +65,7 @@ async function freeFullDisk(): Promise<void> {
   await operator.run(`export FND_URL=${n3.url}
     ${freeing.command('fns rm')} old/payment
     ${freeing.command('apps rm')} old
-    ${freeing.command('calls cancel')} ${call.id}`)
+    ${freeing.command('calls cancel')} ${call.id} --yes`)
   await operator.run(volumes('Deleting').block('*.csv'), confirmed)
   await untilResponds(200)
   await shop.check()

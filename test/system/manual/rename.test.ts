@@ -36,7 +36,7 @@ test('a renamed app has the files, secrets, keys, schedule and domain of the old
 
   await run(steps.block('fnd restore'))
   operator.work.write(projectNamed('store'))
-  await run(steps.block('apps rm'))
+  await run(steps.block('apps rm').replace('--recursive', '--recursive --yes'))
   await run(`${steps.command('volumes rm')} shop/web --yes`)
 
   expect(await (await visit('GET')).json()).toEqual([['invoice'], 'live', '7'])

@@ -74,7 +74,7 @@ async function continueFromOlderPoint(): Promise<void> {
   await untilWarns(server, 'offsite-newer-data')
   expect(await shopAt(`--at ${newer[0]?.created_at}`, server)).toBe(summaries[6] ?? '')
 
-  const released: WireOffsite = await site.json('offsite release', { server })
+  const released: WireOffsite = await site.json('offsite release --yes', { server })
   expect(released.points.filter(point => point.is_protected)).toEqual([])
   await untilWarns(server)
 }

@@ -66,7 +66,7 @@ async function replaceRunningServer(): Promise<void> {
   await site.ok(`offsite enable ${site.bucket} --take-over`, withLogin)
   await site.save()
   expect(await site.ok('status')).not.toContain('replaced')
-  await site.ok('offsite release')
+  await site.ok('offsite release --yes')
   await untilWarns(node)
 }
 

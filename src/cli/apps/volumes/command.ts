@@ -125,6 +125,7 @@ export function addVolumes(program: CliCommand): void {
     .argument('<target>', 'the other of the two')
     .option('--snapshot <number>', 'copy out of this snapshot instead of a new one', snapshotNumber)
     .option('--keep-owners', 'copy in with the numeric owners of the local files')
+    .option(...yesOption)
     .run(copy)
   add(
     'merge',

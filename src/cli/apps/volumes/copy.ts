@@ -1,6 +1,6 @@
 /** `fnd volumes cp` */
 
-import { existsSync, realpathSync, statSync } from 'node:fs'
+import { existsSync, realpathSync, rmSync, statSync } from 'node:fs'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { basename, dirname, join, posix, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
@@ -12,6 +12,7 @@ import { type Merged, mergeInto } from '../../../volumes/disk/merge.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, requireShared, requireVolume } from './find.ts'
 import { LocalSource } from './local-source.ts'
+import { confirmOverwrites } from './overwrites.ts'
 import { confirmDiscards, prepareVolumeCheck } from './users.ts'
 
 const remotePattern = /^([\w-]+\/[^/:]+|[\w-]{2,}):(.*)$/s
@@ -85,11 +86,12 @@ async function copyIn(
 }
 
 async function copyOut(
-  { client, terminal }: Session,
+  session: Session,
   { names, path }: Remote,
   target: string,
   snapshot: number | undefined,
 ): Promise<void> {
+  const { client, terminal } = session
   const response = await client.open('GET /fnd/v1/volumes/:app/:fn/files', {
     ...names,
     query: { path, snapshot, logs: 'true' },
@@ -99,17 +101,23 @@ async function copyOut(
   const local = existsSync(target)
     ? realpathSync(target)
     : join(realpathSync(dirname(target)), basename(target))
-  const { logs, databases } = await receive(response.body, local)
+  const { logs, databases } = await receive(session, response.body, local)
   for (const database of databases) terminal.note(describeChange(target, database))
   for (const log of logs)
     terminal.note(`note: also copied ${basename(log)}, the database's log; keep the two together`)
 }
 
-async function receive(tar: AsyncIterable<Uint8Array>, target: string): Promise<Merged> {
+async function receive(
+  session: Session,
+  tar: AsyncIterable<Uint8Array>,
+  target: string,
+): Promise<Merged> {
   const isDirectory = statSync(target, { throwIfNoEntry: false })?.isDirectory()
   const draft = await mkdtemp(join(isDirectory ? target : dirname(target), '.fnd-'))
+  using _ = session.terminal.interrupts.defer(() => rmSync(draft, { recursive: true, force: true }))
   try {
     await unpackInto(tar, draft, undefined, { checkName: checkLocalName })
+    await confirmOverwrites(session, draft, target)
     return mergeInto(draft, target, [])
   } catch (cause) {
     const { code, detail, message } = Object(cause)

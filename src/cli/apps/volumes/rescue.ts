@@ -6,7 +6,7 @@ import { shellWord } from '../../../base/shell-word.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
 import { describeUndo } from '../../../volumes/copying/outcome.ts'
 import { switchFns } from '../../changes.ts'
-import { confirmLoss, confirmOnTerminal } from '../../confirm.ts'
+import { confirmLoss } from '../../confirm.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, listVolumes, requireShared } from './find.ts'
 import { LocalSource } from './local-source.ts'
@@ -44,7 +44,8 @@ export async function rescueVolume(
   } else if (!yes) {
     const move = isCurrent ? ' The volume leaves its home, which must be down.' : ''
     const loss = `All files of ${name} are replaced with those in ${dir}, after a snapshot.${move}`
-    await confirmOnTerminal(terminal, loss, name)
+    terminal.note(loss)
+    await confirmLoss(terminal, 'a rescue', name)
   }
   const checkApp = await prepareVolumeCheck(session, [volume], 'running')
   await (isCurrent ? moveAndReplace : replace)(session, found, dir)

@@ -89,6 +89,20 @@ async function* counted(
 export async function sendKeys(
   session: Session,
   backup: UnpackedBackup,
+  saved: SavedApp,
+  app_id: string,
+): Promise<number> {
+  const count = await replaceKeys(session, backup, saved, app_id)
+  if (saved.isRedisOff) {
+    const query = { keep_keys: 'true' }
+    await changeAndFollow(session, 'DELETE /fnd/v1/apps/:app_id/redis', { app_id, query })
+  }
+  return count
+}
+
+async function replaceKeys(
+  session: Session,
+  backup: UnpackedBackup,
   { app, redis }: SavedApp,
   app_id: string,
 ): Promise<number> {

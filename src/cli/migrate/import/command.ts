@@ -3,6 +3,7 @@ import { CliError } from '../../../base/cli-error.ts'
 import { configOf } from '../../../config/contexts.ts'
 import { readJwtKey } from '../../../config/legacy.ts'
 import type { Dialect } from '../../../model/settings/settings.ts'
+import { yesOption } from '../../confirm.ts'
 import { collectValues } from '../../flags/options.ts'
 import { formatTable } from '../../output/table.ts'
 import type { CliCommand, Host, Session } from '../../session.ts'
@@ -28,6 +29,7 @@ export function addImport(program: CliCommand): void {
     )
     .option('--app <name>', 'import only this app; repeatable', collectValues)
     .option('--dry-run', 'print the differences without changing anything')
+    .option(...yesOption)
     .example('fnd import fn --from http://old:8080', 'copy everything; run it again to catch up')
     .example('fnd import iron --from old:8080 --dry-run', 'see what would change')
     .run(runImport)

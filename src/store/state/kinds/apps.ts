@@ -111,7 +111,8 @@ function deleteApp(tx: Tx, id: string): Applied {
     recordDeletedFn(tx, String(row.id))
   }
   changes.push({ kind: 'app', id, row: null })
-  if (tx.get('SELECT 1 FROM redis_apps WHERE app_id = ?', id) !== undefined) {
+  const hasRow = (table: string) => tx.get(`SELECT 1 FROM ${table} WHERE app_id = ?`, id)
+  if (hasRow('redis_apps') || hasRow('redis_kept')) {
     changes.push({ kind: 'table', id: 'redis_apps' })
   }
   // These tables were released without `ON DELETE CASCADE`.
