@@ -75,6 +75,7 @@ export const FAN_Q_OVERFLOW = 0x4000
 export const FAN_ONDIR = 0x4000_0000
 export const FAN_CLOEXEC = 0x1
 export const FAN_NONBLOCK = 0x2
+export const FAN_UNLIMITED_MARKS = 0x20
 export const FAN_REPORT_FID = 0x200
 export const FAN_REPORT_DFID_NAME = 0xc00
 export const FAN_MARK_ADD = 0x1
@@ -107,6 +108,7 @@ export const FS_NOCOMP_FL = 0x400
 export const FS_NOCOW_FL = 0x80_0000
 
 // posix_fadvise(2)
+export const SYNC_FILE_RANGE_WRITE_AND_WAIT = 7
 export const POSIX_FADV_DONTNEED = 4
 
 // ioctl_tty(2)

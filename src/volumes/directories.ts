@@ -29,7 +29,13 @@ import type { Captured } from './disk/capture.ts'
 import type { CheckoutRequest } from './disk/checkout.ts'
 import { VolumeThread } from './disk/thread-client.ts'
 import { whyExhausted } from './room/ballast.ts'
-import { type CaptureJob, captureFromSubvolume, captureInPlace } from './snapshots/capture-steps.ts'
+import {
+  type CaptureJob,
+  captureFromSubvolume,
+  captureInPlace,
+  prefersReadingInPlace,
+} from './snapshots/capture-steps.ts'
+import { KeptWatches } from './snapshots/kept-watches.ts'
 
 /** The directory that a move is building here. */
 interface Staged {
@@ -73,6 +79,7 @@ export class Directories implements Disposable {
   readonly #staged = new Map<string, Staged>()
   /** Why the last pause had to check all files, by the name of the volume. */
   readonly #fullScans = new Map<string, string>()
+  readonly #watches = new KeptWatches()
   #isClosed = false
 
   constructor(dataDir: string, packs: Packs, log: Logger) {
@@ -125,7 +132,7 @@ export class Directories implements Disposable {
     const take = async (thread: VolumeThread): Promise<Captured> => {
       const draftsDir = isSubvolume(dir) ? this.#captureDirOf(volume, '.drafts') : undefined
       const request = { ...options, dir, packsDir, draftsDir, damaged }
-      const job = { thread, request, needsPause, frozen }
+      const job = { thread, request, watches: this.#watches, needsPause, frozen }
       const captured = this.isOnBtrfs && hasWriters && (await this.#captureOnBtrfs(volume, job))
       return captured || captureInPlace(job, reason => this.#reportFullScan(volume, reason))
     }
@@ -219,6 +226,7 @@ export class Directories implements Disposable {
 
   [Symbol.dispose](): void {
     this.#isClosed = true
+    this.#watches[Symbol.dispose]()
     for (const thread of this.#threads) thread[Symbol.dispose]()
   }
 
@@ -228,6 +236,7 @@ export class Directories implements Disposable {
 
   /** Undefined if the files must be read in place. */
   async #captureOnBtrfs(volume: Volume, job: CaptureJob): Promise<Captured | undefined> {
+    if (await prefersReadingInPlace(job)) return undefined
     const { name } = volume
     const copy = this.#captureDirOf(volume, btrfsSnapshotSuffix)
     const run = job.thread.call.bind(job.thread)

@@ -4,11 +4,20 @@
  * several file systems, with and without privileges, and requires the watch to work.
  */
 import { afterEach, beforeEach, expect, test } from 'bun:test'
-import { lstatSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import {
+  closeSync,
+  lstatSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { removeTree } from '../../src/exec/files/remove-tree.ts'
-import { Capture } from '../../src/volumes/disk/capture.ts'
+import { Capture, type KeptWatch } from '../../src/volumes/disk/capture.ts'
 import { ChangeWatch } from '../../src/volumes/disk/change-watch.ts'
 import { checkOut, sealCheckout } from '../../src/volumes/disk/checkout.ts'
 import { rounds, seed } from '../seed.ts'
@@ -18,6 +27,7 @@ let writer: Bun.Subprocess<'pipe', 'pipe', 'inherit'>
 let output: AsyncIterator<Uint8Array>
 /** Undefined if files can be watched here. */
 let whyUnwatched: string | undefined
+let kept: KeptWatch | undefined
 const dataOf = (dir: string) => join(base, dir, 'files/data')
 
 beforeEach(() => {
@@ -32,6 +42,8 @@ beforeEach(() => {
 afterEach(async () => {
   writer.kill('SIGKILL')
   await writer.exited
+  if (kept !== undefined) closeSync(kept.fd)
+  kept = undefined
   removeTree(base)
 })
 
@@ -53,16 +65,19 @@ function contentOf(path: string): unknown {
   return [...common, Object.fromEntries(names.map(name => [name, contentOf(join(path, name))]))]
 }
 
-function beginCapture(): Capture {
+function beginCapture(isFrequent = false): Capture {
   const dirs = { dir: join(base, 'home'), packsDir: join(base, 'packs') }
   const options = { damaged: [], limitBytes: 0, compacts: true, watchedFilesMin: 1 }
-  const capture = new Capture({ ...dirs, ...options })
+  const capture = new Capture({ ...dirs, ...options, isFrequent })
+  if (kept !== undefined) capture.resume(kept)
+  kept = undefined
   capture.copyAhead()
   return capture
 }
 
 function expectExact(capture: Capture, message?: string): void {
   const { root } = capture.finish()
+  kept = capture.keepWatch()
   const dir = join(base, 'copy')
   checkOut({ dir, packsDir: join(base, 'packs'), root, isDurable: false })
   sealCheckout(dir)
@@ -77,8 +92,8 @@ async function prepare(before = ''): Promise<void> {
   await Bun.sleep(150)
 }
 
-async function saveOnce(): Promise<void> {
-  using capture = beginCapture()
+async function saveOnce(isFrequent = false): Promise<void> {
+  using capture = beginCapture(isFrequent)
   capture.copyRest()
   expectExact(capture)
 }
@@ -143,6 +158,35 @@ test.each(Object.entries(cases))('a snapshot has %s', async (_, [first, second, 
   expectExact(capture)
 })
 
+test('frequent snapshots have each of these changes, made between two of them', async () => {
+  for (const [name, [first, ...later]] of Object.entries(cases)) {
+    await run('reset')
+    await prepare(first)
+    for (const steps of ['', ...later]) {
+      await run(steps)
+      using capture = beginCapture(true)
+      expect(capture.copyRest()).toBe(whyUnwatched)
+      expectExact(capture, name)
+    }
+  }
+})
+
+test('a watch that has overflowed between two snapshots is replaced', async () => {
+  await prepare()
+  await saveOnce(true)
+  await run(`${whyUnwatched ? '' : 'flood other, '}patch d/e/old`)
+  using capture = beginCapture(true)
+  expect(capture.copyRest()).toBe(whyUnwatched)
+  expectExact(capture)
+})
+
+test('a kept watch is not used after the loss of the catalog', async () => {
+  await prepare()
+  await saveOnce(true)
+  rmSync(join(base, 'home/catalog.db'))
+  await saveOnce(true)
+})
+
 test('after an overflow of the queue, all files are checked', async () => {
   await prepare()
   using capture = beginCapture()
@@ -173,7 +217,7 @@ test(
       const isBusy = round % 2 === 1
       if (round % 4 === 0) await Bun.sleep(150)
       await run(isBusy ? 'churn' : '')
-      using capture = beginCapture()
+      using capture = beginCapture(round % 10 >= 4)
       // These scans are those that shorten the pause, and race with the writer.
       for (let scan = 0; scan < round % 5; scan++) {
         await run('random 30')

@@ -114,6 +114,12 @@ const steps = {
     fs.symlinkSync('nowhere', `${dir}/0`)
     for (let at = 0; at < eventsMax; at++) fs.renameSync(`${dir}/${at}`, `${dir}/${at + 1}`)
   },
+  /** Closes and removes all files. */
+  reset(): void {
+    for (const slot of descriptors.keys()) steps.close(slot)
+    for (const slot of mappings.keys()) steps.unmap(slot)
+    for (const name of fs.readdirSync('.')) steps.remove(name)
+  },
   seed(seed: string): void {
     random = randomFrom(Number(seed))
   },

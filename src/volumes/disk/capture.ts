@@ -1,19 +1,19 @@
 /**
  * Takes a snapshot in three steps, of which only the second needs the app to stand still. The first
- * always scans all files. In a large volume it also starts to watch them, so that the second visits
- * only those that have changed or are open. On Btrfs, `expectCopy` and `readCopy` replace the
- * first two steps.
+ * scans all files. In a large volume it also starts to watch them, so that the second visits only
+ * those that have changed or are open. Frequent snapshots pass that watch on, and then seldom scan
+ * all files. On Btrfs, `expectCopy` and `readCopy` replace the first two steps.
  */
 
-import { existsSync, utimesSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import type { StoredSnapshot } from '../../model/volumes/volume.ts'
 import { Catalog } from './catalog.ts'
-import { ChangeWatch } from './change-watch.ts'
+import { ChangeWatch, type SuspendedWatch } from './change-watch.ts'
 import { selectPaths } from './changed-paths.ts'
-import { type PackRange, pageCount, type SnapshotRoot } from './format.ts'
-import { type PackSink, PackWriter, packBytesMax } from './pack-writer.ts'
+import { type PackRange, pageCount, partBytes, type SnapshotRoot } from './format.ts'
+import { PackUsage, renew } from './pack-usage.ts'
+import { type PackSink, PackWriter } from './pack-writer.ts'
 import { dropObsoleteChunks } from './repack.ts'
 import { Scan, type ScanOptions } from './scan.ts'
 import { RecipeWriter } from './unwritten-packs.ts'
@@ -39,36 +39,67 @@ export interface CaptureRequest {
   readonly isFrequent?: boolean
 }
 
-export type Captured = Pick<StoredSnapshot, 'root' | 'packs' | 'sizes' | 'copiedBytes'>
+export interface Captured extends Pick<StoredSnapshot, 'root' | 'packs' | 'sizes' | 'copiedBytes'> {
+  /** Of a frequent snapshot: some of the files that may be mapped, by their paths in the index. */
+  readonly openFiles?: readonly string[]
+}
+
+/** What a frequent snapshot passes on to the next. */
+export interface KeptWatch extends SuspendedWatch {
+  /** The watch is of no use to another catalog, or after a scan that it has not seen. */
+  readonly scanId: string
+  readonly sizes: Captured['sizes']
+}
 
 const scansMax = 3
 /** After a longer scan, too much may have changed again for a short pause. */
 const shortScanMs = 500
-const smallPacksMax = 64
-const wastedBytesMin = 2 ** 20
 const pageBytesMax = 16 * 2 ** 20
+/** A watch that is passed on pays off in a smaller volume than one that each snapshot starts. */
+const keptWatchFilesMin = 100
+/** The mark of each file keeps its inode in memory, which takes about 1 KiB. */
+const markedFilesMax = 250_000
+/** This much is read in about 100 ms. */
+const inPlaceBytesMax = 256 * 2 ** 20
+/** A scan of all files finds what a watch may have missed, and measures the volume. */
+const scanAllEveryMs = 60_000
 
-/** The bytes that the index uses of each pack. */
-const usageSql = `SELECT pack, sum(bytes) FROM (
-  SELECT value ->> 1 AS pack, value ->> 3 AS bytes FROM parts, json_each(extents)
-  UNION ALL SELECT location ->> 0, location ->> 2 FROM pages
-) GROUP BY pack`
+/** SQLite rebuilds its shared memory after a crash. */
+const openFilesSql = `SELECT path FROM entries WHERE must_read = 1 AND path NOT GLOB '*-shm'
+  LIMIT 200`
 
 export class Capture implements Disposable {
   readonly #request: CaptureRequest
   readonly #catalog: Catalog
   readonly #writer: PackWriter
-  #retired: ReadonlySet<number> = new Set()
+  readonly #packs: PackUsage
   /** The sizes of the volume's paths, as of the last scan of all files. */
   #sizes: Captured['sizes'] = {}
   #watch: ChangeWatch | undefined
   #scanOfCopy: Scan | undefined
+  #isFrozen = false
 
   constructor(request: CaptureRequest) {
     this.#request = request
     const { draftsDir = join(request.dir, 'drafts') } = request
     this.#writer = new PackWriter(draftsDir, request.marginBytes)
     this.#catalog = new Catalog(request.dir)
+    this.#packs = new PackUsage(this.#catalog, request.packsDir)
+  }
+
+  /** Takes over the watch of the last snapshot, and closes it unless `keepWatch` passes it on. */
+  resume(kept: KeptWatch): void {
+    this.#watch = new ChangeWatch(this.#files, kept)
+    this.#sizes = kept.sizes
+    if (this.#watch.failure === undefined && kept.scanId === this.#catalog.scanId()) return
+    this.#watch[Symbol.dispose]()
+    this.#watch = undefined
+  }
+
+  /** Whether the pause stays short without a Btrfs snapshot, even if all large files change. */
+  hasFewLargeFiles(): boolean {
+    const parts = this.#catalog.value<number>('SELECT count(*) FROM parts WHERE number > 0') ?? 0
+    return this.#hasFiles(1) && parts * partBytes <= inPlaceBytesMax
   }
 
   /** Returns false if nothing has changed, so that the last snapshot is still exact. */
@@ -77,9 +108,11 @@ export class Capture implements Disposable {
     for (let count = 0; count < scansMax; count++) {
       const startMs = performance.now()
       if (this.#needsWatch()) {
-        this.#watch = new ChangeWatch(this.#files)
-        this.#scanAll(this.#watch)
-      } else this.#scanChanges()
+        this.#watch = this.#newWatch()
+        this.#scanAll()
+      } else if (count === 0 && this.#isScanOfAllDue()) this.#scanAll()
+      else this.#scanChanges()
+      this.#writer.requireWritten()
       const isReady = performance.now() - startMs < shortScanMs && !this.#needsWatch()
       if (isReady || !this.#hasChanges()) break
     }
@@ -89,6 +122,7 @@ export class Capture implements Disposable {
   /** Returns the reason if it had to scan all files although they should have been watched. */
   copyRest(): string | undefined {
     this.#writer.flushesEarly = false
+    this.#isFrozen = true
     return this.#scanChanges() ? undefined : this.#watch?.failure
   }
 
@@ -108,15 +142,25 @@ export class Capture implements Disposable {
 
   finish(): Captured {
     const [catalog, writer] = [this.#catalog, this.#writer]
-    const { packsDir } = this.#request
+    const { packsDir, damaged, isFrequent } = this.#request
     const hasChanges = this.#hasChanges()
     writer.flushesEarly = true
     if (this.#scanOfCopy === undefined) dropObsoleteChunks(catalog, writer)
     const pages = storePages(catalog, writer)
     if (hasChanges) this.#updatePacks()
-    const stored = storeRoot(writer, packsDir, { version: 1, packs: catalog.packs(), pages })
+    const content = { version: 1, packs: catalog.packs(), pages } as const
+    const isStored = (hash: string) =>
+      !hasChanges && !damaged.includes(hash) && renew(join(packsDir, hash))
+    const stored = storeRoot(writer, packsDir, content, isFrequent ? isStored : undefined)
+    const open = isFrequent ? { openFiles: [...catalog.paths(openFilesSql)] } : {}
     catalog.commit()
-    return { ...stored, sizes: this.#sizes, copiedBytes: hasChanges ? writer.bytes : 0 }
+    return { ...stored, ...open, sizes: this.#sizes, copiedBytes: hasChanges ? writer.bytes : 0 }
+  }
+
+  /** Call it only after `finish`, because the watch has forgotten the changes that it reported. */
+  keepWatch(): KeptWatch | undefined {
+    const watch = this.#request.isFrequent ? this.#watch?.suspend() : undefined
+    return watch && { ...watch, scanId: this.#catalog.scanId(), sizes: this.#sizes }
   }
 
   [Symbol.dispose](): void {
@@ -134,10 +178,24 @@ export class Capture implements Disposable {
   }
 
   #needsWatch(): boolean {
-    const { watchedFilesMin } = this.#request
+    const { watchedFilesMin, isFrequent } = this.#request
     if (this.#watch !== undefined || watchedFilesMin === undefined) return false
-    const sql = 'SELECT count(*) FROM (SELECT 1 FROM entries LIMIT ?)'
-    return this.#catalog.value(sql, watchedFilesMin) === watchedFilesMin
+    return this.#hasFiles(Math.min(watchedFilesMin, isFrequent ? keptWatchFilesMin : Infinity))
+  }
+
+  #newWatch(): ChangeWatch {
+    const isLasting = this.#request.isFrequent && !this.#hasFiles(markedFilesMax)
+    return new ChangeWatch(this.#files, isLasting ? 'lasting' : 'brief')
+  }
+
+  #hasFiles(count: number): boolean {
+    return (
+      this.#catalog.value('SELECT count(*) FROM (SELECT 1 FROM entries LIMIT ?)', count) === count
+    )
+  }
+
+  #isScanOfAllDue(): boolean {
+    return Date.now() - this.#catalog.lastScanMs() >= scanAllEveryMs
   }
 
   /** Returns false if the changes were not known, so that all files had to be scanned. */
@@ -149,59 +207,35 @@ export class Capture implements Disposable {
       return false
     }
     this.#newScan({ watch }).runOn(this.#files, selectPaths(this.#catalog, watch.topInode, changes))
-    this.#writer.requireWritten()
     return true
   }
 
-  #scanAll(watch?: ChangeWatch): void {
-    this.#sizes = this.#newScan({ watch }).run(this.#files)
-    this.#writer.requireWritten()
+  #scanAll(): void {
+    this.#sizes = this.#newScan({ watch: this.#watch }).run(this.#files)
   }
 
   #newScan(options: Pick<ScanOptions, 'watch' | 'isOfCopy'>): Scan {
     return new Scan({
       catalog: this.#catalog,
       writer: this.#writer,
-      retired: this.#retired,
+      retired: this.#packs.retired,
       readBytesMax: readBytesMaxOf(this.#request.limitBytes),
+      isFrozen: this.#isFrozen,
       ...options,
     })
   }
 
   #updatePacks(): void {
-    const catalog = this.#catalog
-    catalog.addPacks(this.#writer.publish(this.#request.packsDir))
-    const used = new Map(catalog.rows<[number, number]>(usageSql))
-    assert(this.#retired.isDisjointFrom(used), 'no chunk stays in a retired pack')
-    for (const { id } of catalog.packs()) {
-      catalog.run('UPDATE packs SET used = ? WHERE id = ?', used.get(id) ?? 0, id)
-    }
-    catalog.run('DELETE FROM packs WHERE used = 0')
+    const { packsDir, isFrequent, compacts } = this.#request
+    this.#catalog.addPacks(this.#writer.publish(packsDir))
+    if (!isFrequent || compacts || this.#packs.retired.size > 0) this.#packs.recount()
   }
 
   #retirePacks(): void {
-    const catalog = this.#catalog
-    const { packsDir, damaged, compacts } = this.#request
-    const lost = catalog
-      .packs()
-      .filter(({ hash }) => damaged.includes(hash) || !renew(join(packsDir, hash)))
-    this.#retired = new Set([...lost.map(({ id }) => id), ...(compacts ? this.#wasteful() : [])])
-    if (this.#retired.size === 0) return
-    const ids = JSON.stringify([...this.#retired])
-    const isRetired = 'IN (SELECT value FROM json_each(?))'
-    const users = `SELECT parts.path FROM parts, json_each(extents) WHERE value ->> 1 ${isRetired}`
-    catalog.run(`UPDATE entries SET must_read = 1 WHERE path IN (${users})`, ids)
-    catalog.run(`DELETE FROM pages WHERE location ->> 0 ${isRetired}`, ids)
-  }
-
-  #wasteful(): number[] {
-    const idsWhere = (condition: string, bytes: number) =>
-      this.#catalog
-        .rows<[number]>(`SELECT id FROM packs WHERE ${condition} ORDER BY used`, bytes)
-        .flat()
-    const small = idsWhere('bytes < ?', packBytesMax / 2)
-    const merged = small.length > smallPacksMax ? small.slice(0, -smallPacksMax / 2) : []
-    return [...merged, ...idsWhere('bytes - used > max(used, ?)', wastedBytesMin)]
+    const { damaged, isFrequent, compacts } = this.#request
+    this.#packs.retireLost(damaged)
+    if (isFrequent) this.#packs.moveWasteful(this.#writer)
+    else if (compacts) this.#packs.retireWasteful()
   }
 }
 
@@ -225,10 +259,14 @@ function storeRoot(
   writer: PackSink,
   packsDir: string,
   content: SnapshotRoot,
+  isStored?: (hash: string) => boolean,
 ): Pick<Captured, 'root' | 'packs'> {
-  writer.append(Buffer.from(JSON.stringify(content)))
-  const [root] = writer.publish(packsDir)
-  assert(root !== undefined, 'the root is a pack')
+  const data = Buffer.from(JSON.stringify(content))
+  const root = { hash: Bun.SHA256.hash(data, 'hex'), bytes: data.length }
+  if (!isStored?.(root.hash)) {
+    writer.append(data)
+    writer.publish(packsDir)
+  }
   const packs = Object.fromEntries([root, ...content.packs].map(({ hash, bytes }) => [hash, bytes]))
   return { root: root.hash, packs }
 }
@@ -249,11 +287,4 @@ function storePage(catalog: Catalog, writer: PackSink, number: number): PackRang
   const location = isEmpty ? null : writer.append(Bun.zstdCompressSync(JSON.stringify(page)))
   catalog.run('INSERT INTO pages VALUES (?, ?)', number, JSON.stringify(location))
   return location
-}
-
-/** Touches a pack, which protects it from collection for a while. False if the pack is gone. */
-function renew(path: string): boolean {
-  if (!existsSync(path)) return false
-  utimesSync(path, new Date(), new Date())
-  return true
 }

@@ -21,11 +21,15 @@ CREATE TABLE IF NOT EXISTS parts (
   path TEXT, number INTEGER, page INTEGER, extents TEXT, hashes BLOB, PRIMARY KEY (path, number)
 );
 CREATE INDEX IF NOT EXISTS parts_by_page ON parts (page);
+CREATE TABLE IF NOT EXISTS stamps (path TEXT PRIMARY KEY, stamp TEXT) WITHOUT ROWID;
 -- A page that has changed has no row.
 CREATE TABLE IF NOT EXISTS pages (page INTEGER PRIMARY KEY, location TEXT);
 CREATE TABLE IF NOT EXISTS packs (id INTEGER PRIMARY KEY, hash TEXT, bytes INTEGER, used INTEGER);
 CREATE TABLE IF NOT EXISTS scan (seed INTEGER, boot TEXT, wall_ms REAL, uptime_ms REAL);
 INSERT INTO scan SELECT abs(random() >> 12), '', 0, 0 WHERE NOT EXISTS (SELECT 1 FROM scan);`
+
+/** A condition for the path in the first parameter. `0` is the character after `/`. */
+export const isAtOrBelow = "(path = ?1 OR (path > ?1 || '/' AND path < ?1 || '0'))"
 
 export interface FilePart {
   readonly extents: string
@@ -88,6 +92,20 @@ export class Catalog implements Disposable {
     this.run(sql, path, number, pageNumberOf(path, number), extents, new Uint8Array(hashes.buffer))
   }
 
+  markChanged(path: string, part = 0): void {
+    this.run('DELETE FROM pages WHERE page = ?', pageNumberOf(path, part))
+  }
+
+  /** Removes a path and everything below it. */
+  forget(path: string): void {
+    for (const table of ['entries', 'parts']) {
+      const rows = `FROM ${table} WHERE ${isAtOrBelow}`
+      this.run(`DELETE FROM pages WHERE page IN (SELECT page ${rows})`, path)
+      this.run(`DELETE ${rows}`, path)
+    }
+    this.run(`DELETE FROM stamps WHERE ${isAtOrBelow}`, path)
+  }
+
   page(page: number): IndexPage {
     return {
       entries: this.rows('SELECT path, attributes FROM entries WHERE page = ?', page),
@@ -115,6 +133,11 @@ export class Catalog implements Disposable {
     return Math.min(last[0], Date.now() - passedMs)
   }
 
+  /** Changes with each scan of all files. */
+  scanId(): string {
+    return this.rows('SELECT seed, boot, wall_ms FROM scan').join()
+  }
+
   /** Records that a scan of all files begins. */
   beginScan(): void {
     const sql = 'UPDATE scan SET boot = ?, wall_ms = ?, uptime_ms = ?'
@@ -137,7 +160,7 @@ export class Catalog implements Disposable {
   }
 }
 
-function bootId(): string {
+export function bootId(): string {
   return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')
 }
 

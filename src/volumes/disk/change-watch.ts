@@ -1,5 +1,6 @@
 /**
- * Collects what may have changed in a directory during one snapshot, with fanotify(7).
+ * Collects what may have changed in a directory during one snapshot, or during a series of
+ * frequent ones, with fanotify(7).
  *
  * The events name inodes, so it does not matter through which link, mount or descriptor a file is
  * changed. Writes through a memory map and asynchronous writes cause no event, but they need a file
@@ -28,6 +29,7 @@ import {
   FAN_Q_OVERFLOW,
   FAN_REPORT_DFID_NAME,
   FAN_REPORT_FID,
+  FAN_UNLIMITED_MARKS,
   TMPFS_MAGIC,
   XFS_SUPER_MAGIC,
 } from '../../linux/constants.ts'
@@ -45,6 +47,21 @@ export interface Changes {
   /** The names that were added, removed or replaced, by the inode of their directory. */
   readonly names: Map<number, Set<string>>
 }
+
+/** A watch between two snapshots, which any thread can resume. Its holder must close `fd`. */
+export interface SuspendedWatch {
+  readonly fd: number
+  readonly topInode: number
+  readonly device: number | undefined
+  readonly marksEachInode: boolean
+  readonly changes: Changes
+}
+
+/**
+ * A lasting watch marks each inode. With a mark on the file system, the events of other programs
+ * would fill its queue while nobody reads it.
+ */
+type WatchStart = 'brief' | 'lasting' | SuspendedWatch
 
 /**
  * The offset of the inode number in a file handle, by file system. On other file systems the offset
@@ -83,12 +100,13 @@ export class ChangeWatch implements Disposable {
   #nameCount = 0
   #observations = 0
 
-  constructor(files: string) {
+  constructor(files: string, start: WatchStart = 'brief') {
     using top = new Handle(files)
     this.topInode = top.inode
     this.#inodeOffset = inodeOffsets.get(statfsSync(files).type >>> 0) ?? -1
-    if (this.#inodeOffset < 0) this.#fail('its file system does not report changes reliably')
-    else this.#start(top)
+    if (typeof start === 'object') this.#resume(start)
+    else if (this.#inodeOffset < 0) this.#fail('its file system does not report changes reliably')
+    else this.#start(top, start === 'lasting')
   }
 
   /** Must be called for each entry, before its times are read. `nameAt` points to its name. */
@@ -124,6 +142,22 @@ export class ChangeWatch implements Disposable {
     return this.failure === undefined ? changes : undefined
   }
 
+  /** Hands the watch over to the caller. Undefined if it has failed. */
+  suspend(): SuspendedWatch | undefined {
+    this.readEvents()
+    if (this.failure !== undefined) return undefined
+    const fd = this.#fd
+    this.#fd = -1
+    this.#fail('the watch is suspended')
+    return {
+      fd,
+      topInode: this.topInode,
+      device: this.#device,
+      marksEachInode: this.#marksEachInode,
+      changes: this.#changes,
+    }
+  }
+
   /** Closing takes some milliseconds, so a watch that fails in the pause is only closed here. */
   [Symbol.dispose](): void {
     this.#fail('the watch is closed')
@@ -131,14 +165,26 @@ export class ChangeWatch implements Disposable {
     this.#fd = -1
   }
 
-  #start(top: Handle): void {
+  #resume({ fd, topInode, device, marksEachInode, changes }: SuspendedWatch): void {
+    this.#fd = fd
+    this.#device = device
+    this.#marksEachInode = marksEachInode
+    this.#changes = changes
+    this.#isProven = true
+    if (topInode !== this.topInode) this.#fail('its directory was replaced')
+    this.readEvents()
+  }
+
+  #start(top: Handle, isLasting: boolean): void {
     const dirFd = top.open()
     this.#device = probeEntry(dirFd, ptr(dot))?.device
     const flags = FAN_CLOEXEC | FAN_NONBLOCK | FAN_REPORT_FID | FAN_REPORT_DFID_NAME
-    this.#fd = fileSyscall('fanotify_init', flags)
+    if (isLasting) this.#fd = fileSyscall('fanotify_init', flags | FAN_UNLIMITED_MARKS)
+    if (this.#fd < 0) this.#fd = fileSyscall('fanotify_init', flags)
     if (this.#fd < 0) return this.#failWith('fanotify_init', this.#fd)
     const wide = FAN_MARK_ADD | FAN_MARK_FILESYSTEM
-    this.#marksEachInode = fileSyscall('fanotify_mark', this.#fd, wide, allEvents, dirFd) < 0
+    this.#marksEachInode =
+      isLasting || fileSyscall('fanotify_mark', this.#fd, wide, allEvents, dirFd) < 0
     if (this.#marksEachInode) this.#mark(dirFd, ptr(dot))
     // Self-test: opening the directory must cause an event whose file handle can be decoded.
     top.open()

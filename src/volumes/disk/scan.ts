@@ -11,10 +11,10 @@ import {
   decodeExtents,
   extentsOf,
   type PackRange,
-  pageNumberOf,
   partBytes,
 } from './format.ts'
 import type { PackSink } from './pack-writer.ts'
+import { Stamps, type VisitedFile } from './stamps.ts'
 import { dropFromCache, type Listed, nextDataOffset, writersOf } from './system.ts'
 import { Handle, readFully, Walk } from './walk.ts'
 
@@ -46,6 +46,8 @@ export interface ScanOptions {
   readonly sorts?: boolean
   /** Set for a Btrfs snapshot. The caller has begun the scan in the catalog before it was taken. */
   readonly isOfCopy?: boolean
+  /** Whether no writer runs during the scan. */
+  readonly isFrozen?: boolean
   /** Observes each entry that is visited, and so knows of its later changes. */
   readonly watch?: ChangeWatch | undefined
 }
@@ -54,6 +56,7 @@ export class Scan {
   readonly #options: ScanOptions
   readonly #catalog: Catalog
   readonly #walk = new Walk()
+  readonly #stamps: Stamps
   readonly #sinceMs: number
   /** Paths that have vanished. They are forgotten last, so that a renamed file finds its chunks. */
   readonly #gone: string[] = []
@@ -62,6 +65,7 @@ export class Scan {
   constructor(options: ScanOptions) {
     this.#options = options
     this.#catalog = options.catalog
+    this.#stamps = new Stamps(options.catalog, options.isFrozen ?? false)
     this.#sinceMs = options.catalog.lastScanMs()
   }
 
@@ -83,7 +87,7 @@ export class Scan {
   #visitTop(files: string, scope: Scope): void {
     using top = new Handle(files)
     this.#visitDirectory(top, '', scope, true)
-    for (const path of this.#gone) this.#forget(path)
+    for (const path of this.#gone) this.#catalog.forget(path)
   }
 
   #visitDirectory(dir: Handle, path: string, scope: Scope, mayHaveOtherNames: boolean): void {
@@ -124,24 +128,34 @@ export class Scan {
     using handle = parent.child(name)
     const attributes = handle && attributesOf(handle.stats, parent.pathOf(name))
     // If the name has been replaced since the listing, the next scan finds it as a new one.
-    if (handle?.inode !== inode || attributes === undefined) return this.#forget(path)
+    if (handle?.inode !== inode || attributes === undefined) return this.#catalog.forget(path)
     const old = this.#catalog.attributesOf(path)
-    if (old !== undefined && JSON.parse(old).type !== attributes.type) this.#forget(path)
+    if (old !== undefined && JSON.parse(old).type !== attributes.type) this.#catalog.forget(path)
     const isStale = hasChanged || old === undefined
     let mustRead = false
     if (attributes.type === 'directory') this.#visitDirectory(handle, path, below, isStale)
-    if (attributes.type === 'file') {
-      const fd = handle.open()
-      // A writer may have finished between the `stat` and this check, so compare the size too.
-      mustRead = writersOf(fd) !== 'none' || fstatSync(fd).size !== handle.stats.size
-      const sql = 'SELECT path FROM entries WHERE inode = ? LIMIT 1'
-      const formerPath = old === undefined ? this.#catalog.value<string>(sql, inode) : undefined
-      this.#readFile(fd, handle.stats.size, path, formerPath ?? path)
-    }
+    if (attributes.type === 'file') mustRead = this.#visitFile(handle, path, old)
     if (!isStale) return
     const text = JSON.stringify(attributes)
     this.#catalog.putEntry(path, text, inode, mustRead)
-    if (text !== old) this.#markChanged(path)
+    if (text !== old) this.#catalog.markChanged(path)
+  }
+
+  /** Returns whether the file can change without a new time, so that each scan must visit it. */
+  #visitFile(handle: Handle, path: string, old: string | undefined): boolean {
+    const { stats, inode } = handle
+    const fd = handle.open()
+    // A writer may have finished between the `stat` and this check, so compare the size too.
+    const mayHaveWriters = writersOf(fd) !== 'none' || fstatSync(fd).size !== stats.size
+    const file: VisitedFile = { path, fd, stats, mayHaveWriters }
+    if (old !== undefined && this.#stamps.isUnchanged(file)) return mayHaveWriters
+    const sql = 'SELECT path FROM entries WHERE inode = ? LIMIT 1'
+    const formerPath = old === undefined ? this.#catalog.value<string>(sql, inode) : undefined
+    this.#stamps.record(file, () => {
+      this.#readFile(fd, stats.size, path, formerPath ?? path)
+      return true
+    })
+    return mayHaveWriters
   }
 
   #readFile(fd: number, bytes: number, path: string, formerPath: string): void {
@@ -156,7 +170,7 @@ export class Scan {
         const isSame = unseen.delete(number) && part.extents === old?.extents
         if (!isSame) {
           catalog.putPart(path, number, part)
-          this.#markChanged(path, number)
+          this.#catalog.markChanged(path, number)
         }
       }
       // A Btrfs snapshot has its own pages in the page cache, which would displace the app's.
@@ -165,7 +179,7 @@ export class Scan {
     }
     for (const number of unseen) {
       catalog.run('DELETE FROM parts WHERE path = ? AND number = ?', path, number)
-      this.#markChanged(path, number)
+      this.#catalog.markChanged(path, number)
     }
   }
 
@@ -200,19 +214,6 @@ export class Scan {
       throw new FndError('volume-full', { detail: 'its files are far larger than --volume-size' })
     }
     return { extents: JSON.stringify(extentsOf(chunks)), hashes }
-  }
-
-  #markChanged(path: string, part = 0): void {
-    this.#catalog.run('DELETE FROM pages WHERE page = ?', pageNumberOf(path, part))
-  }
-
-  /** Removes a path and everything below it from the catalog. `0` is the character after `/`. */
-  #forget(path: string): void {
-    for (const table of ['entries', 'parts']) {
-      const rows = `FROM ${table} WHERE path = ?1 OR (path > ?1 || '/' AND path < ?1 || '0')`
-      this.#catalog.run(`DELETE FROM pages WHERE page IN (SELECT page ${rows})`, path)
-      this.#catalog.run(`DELETE ${rows}`, path)
-    }
   }
 }
 

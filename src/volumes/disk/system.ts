@@ -2,6 +2,7 @@
 import { ptr } from 'bun:ffi'
 import { closeSync, constants as fileConstants, openSync, renameSync } from 'node:fs'
 import { constants } from 'node:os'
+import { pageSize } from '../../exec/process/proc.ts'
 import {
   AT_EMPTY_PATH,
   AT_FDCWD,
@@ -20,6 +21,7 @@ import {
   S_IFREG,
   SEEK_DATA,
   STATX_BASIC_STATS,
+  SYNC_FILE_RANGE_WRITE_AND_WAIT,
 } from '../../linux/constants.ts'
 import { fileSyscall } from '../../linux/libc.ts'
 import { isOnBtrfs } from '../../store/disk/btrfs.ts'
@@ -64,6 +66,8 @@ const field = (index: number) => status[index] ?? 0
 const [lengthAt, nameAt] = [16, 19]
 const dot = 0x2e
 const emptyPath = new Uint8Array(new ArrayBuffer(1))
+/** `struct cachestat_range`, followed by `struct cachestat`. */
+const cacheStatus = new BigUint64Array(new ArrayBuffer(56))
 const fdPath = Buffer.from(new ArrayBuffer(32))
 
 /** Lists a directory that has just been opened. `visit` must not list another. */
@@ -84,9 +88,7 @@ export function listDirectory(
     entry.isDirectory = (field(word.mode) & S_IFMT) === S_IFDIR
     entry.inode = field(word.inode)
     entry.diskBytes = (field(word.blocks) + field(word.blocks + 1) * 2 ** 32) * 512
-    // File times advance in ticks, and on some file systems in whole seconds.
-    const fractionMs = field(word.changedNs) === 0 ? 2000 : field(word.changedNs) / 1e6 + 100
-    entry.changedMs = field(word.changedS) * 1000 + fractionMs
+    entry.changedMs = latestTimeOf(field(word.changedS) * 1000 + field(word.changedNs) / 1e6)
     visit(entry)
   }
   for (const one of only ?? []) {
@@ -101,6 +103,11 @@ export function listDirectory(
       if (names[start] !== dot || !['.', '..'].includes(name())) inspect()
     }
   }
+}
+
+/** File times advance in ticks, and on some file systems in whole seconds. */
+export function latestTimeOf(fileTimeMs: number): number {
+  return fileTimeMs + (fileTimeMs % 1000 === 0 ? 2000 : 100)
 }
 
 /** Looks for the writers of an entry, and opens nothing but a regular file. Undefined if gone. */
@@ -143,6 +150,18 @@ export function nextDataOffset(fd: number, offset: number): number {
 /** Drops the first bytes of a file from the page cache. */
 export function dropFromCache(fd: number, bytes: number): void {
   fileSyscall('fadvise64', fd, 0, bytes, POSIX_FADV_DONTNEED)
+}
+
+/** How much of a file's first bytes, or of all, is in the page cache. Needs Linux 6.5. */
+export function cachedBytesOf(fd: number, bytes = 0): { all: number; dirty: number } | undefined {
+  cacheStatus[1] = BigInt(bytes)
+  if (fileSyscall('cachestat', fd, ptr(cacheStatus), ptr(cacheStatus, 16)) < 0) return undefined
+  return { all: Number(cacheStatus[2]) * pageSize(), dirty: Number(cacheStatus[3]) * pageSize() }
+}
+
+/** Makes a file's pages clean. Unlike `fsync`, it commits no journal and flushes no disk. */
+export function writeBack(fd: number): boolean {
+  return fileSyscall('sync_file_range', fd, 0, 0, SYNC_FILE_RANGE_WRITE_AND_WAIT) === 0
 }
 
 /** The kernel refuses a read lease while a file has writers, and to all but its owner and root. */

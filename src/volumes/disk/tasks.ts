@@ -20,7 +20,7 @@ import {
   removeSubvolume,
   snapshotSubvolume,
 } from './btrfs.ts'
-import { Capture, type CaptureRequest, captureUnwritten } from './capture.ts'
+import { Capture, type CaptureRequest, captureUnwritten, type KeptWatch } from './capture.ts'
 import { checkOut, sealCheckout } from './checkout.ts'
 import { findLargest, hasMatches, removeMatches } from './cleanup.ts'
 import { indexExcerpt, readExcerpt, readExcerptPart } from './excerpt.ts'
@@ -39,15 +39,15 @@ function current(): Capture {
 }
 
 const tasks = {
-  copyAhead(request: CaptureRequest): boolean {
+  beginCapture(request: CaptureRequest): void {
     capture = new Capture(request)
-    return capture.copyAhead()
   },
+  resumeWatch: (kept: KeptWatch) => current().resume(kept),
+  hasFewLargeFiles: () => current().hasFewLargeFiles(),
+  keepWatch: () => current().keepWatch(),
+  copyAhead: () => current().copyAhead(),
   copyRest: () => current().copyRest(),
-  expectCopy(request: CaptureRequest): void {
-    capture = new Capture(request)
-    capture.expectCopy()
-  },
+  expectCopy: () => current().expectCopy(),
   readCopy: (copy: string) => current().readCopy(copy),
   finishCapture: () => current().finish(),
   endCapture(): void {

@@ -204,7 +204,7 @@ export class Snapshotter {
       // Watching slows the scan, and without a writer there is no pause to shorten.
       const watching = gate.hasWriters ? { watchedFilesMin, hasWriters: true } : {}
       const request = { needsPause, frozen, limitBytes, compacts, ...watching }
-      const captured = await disk.capture(volume, request)
+      const { openFiles: _, ...captured } = await disk.capture(volume, request)
       await group?.untilClientsRecorded(name)
       const snapshot = await this.#record({ ...captured, ...timing, reason }, limitBytes)
       this.failure = undefined

@@ -9,6 +9,7 @@ import {
   captureFromSubvolume,
   captureInPlace,
 } from '../../../src/volumes/snapshots/capture-steps.ts'
+import { KeptWatches } from '../../../src/volumes/snapshots/kept-watches.ts'
 import { LoopDisk } from './loop-disk.ts'
 
 const disk = new LoopDisk('btrfs', 600)
@@ -45,7 +46,13 @@ async function snapshot({ beforePause, afterPause, isInPlace }: Steps = {}): Pro
     await afterPause?.()
     await letTimesAge()
   }
-  const job = { thread, request, frozen, needsPause: async () => true }
+  const job = {
+    watches: new KeptWatches(),
+    thread,
+    request,
+    frozen,
+    needsPause: async () => true,
+  }
   await letTimesAge()
   const result = await (isInPlace
     ? captureInPlace(job, () => undefined)

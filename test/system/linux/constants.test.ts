@@ -19,7 +19,8 @@ function compare(headers: readonly string[], values: readonly Value[]): string {
   return exitCode === 0 ? '' : `gcc failed: ${stderr}`
 }
 
-const names = Object.keys(syscallNumbers) as SyscallName[]
+// The headers of Debian 12 are older than cachestat, which has one number on all architectures.
+const names = Object.keys(syscallNumbers).filter(name => name !== 'cachestat') as SyscallName[]
 
 test('the constants have the values of the headers', () => {
   const headers = [
