@@ -13,8 +13,8 @@ import { isDeepStrictEqual } from 'node:util'
 
 const [casesPath, binary] = process.argv.slice(2).map(path => resolve(path))
 
-/** Geo, functions, and a second database. */
-const unsupported = /^(geo|function |fcall|move \S+ 1$|swapdb 0 1$)/i
+/** Geo and functions. */
+const unsupported = /^(geo|function |fcall)/i
 
 const escapes = { a: '\x07', b: '\b', n: '\n', r: '\r', t: '\t' }
 

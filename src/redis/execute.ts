@@ -11,13 +11,14 @@ import {
   withoutBlocking,
 } from './commands/dispatch.ts'
 import { Scripts } from './commands/scripts.ts'
+import { AppData } from './data/app-data.ts'
 import { Abort } from './data/failure.ts'
-import { Keyspace } from './data/keyspace.ts'
 import type { ScriptEngines } from './lua/engines.ts'
 import { encodeReply, error, nullArray, type Reply } from './reply.ts'
 import type { Args, ExecutionContext, Protocol, Request } from './types.ts'
 
 export interface Block {
+  readonly database: number
   readonly keys: Args
   /** 0 is for ever. */
   readonly timeoutMs: number
@@ -28,36 +29,38 @@ export interface Block {
 
 export type Outcome = { readonly reply: Bytes } | { readonly block: Block }
 
-function run(db: Keyspace, args: Args, scripts: Scripts): Reply | Blocked {
+function run(app: AppData, args: Args, scripts: Scripts): Reply | Blocked {
   const definition = definitionOf(args[0] ?? '')
   if (definition === undefined || !fitsArity(definition.arity, args.length)) {
     return checkCommand(args) ?? null
   }
   const command = definition.run ?? scripts.command(definition.name)
-  return runCommand(db, command, definition, args)
+  return runCommand(app.selected, command, definition, args)
 }
 
-function lacksSpace(db: Keyspace, args: Args): boolean {
+function lacksSpace(app: AppData, args: Args): boolean {
   const definition = definitionOf(args[0] ?? '')
-  return definition !== undefined && needsSpace(definition, args) && db.isFull()
+  return definition !== undefined && needsSpace(definition, args) && app.isFull()
 }
 
-function runRequest(db: Keyspace, request: Request, engines: ScriptEngines): Reply | Blocked {
-  const scripts = new Scripts(db, engines)
+function runRequest(app: AppData, request: Request, engines: ScriptEngines): Reply | Blocked {
+  const scripts = new Scripts(app, engines)
   if ('command' in request) {
-    return lacksSpace(db, request.command) ? error(outOfMemory) : run(db, request.command, scripts)
+    return lacksSpace(app, request.command)
+      ? error(outOfMemory)
+      : run(app, request.command, scripts)
   }
-  if (request.transaction.some(args => lacksSpace(db, args))) {
+  if (request.transaction.some(args => lacksSpace(app, args))) {
     return error(`EXECABORT Transaction discarded because of: ${outOfMemory}`)
   }
-  return request.transaction.map(args => withoutBlocking(run(db, args, scripts)))
+  return request.transaction.map(args => withoutBlocking(run(app, args, scripts)))
 }
 
-function withKeyspace<T>(context: ExecutionContext, work: (db: Keyspace) => T): T {
+function withData<T>(context: ExecutionContext, database: number, work: (app: AppData) => T): T {
   return context.atomically(() => {
-    const db = new Keyspace(context)
-    const result = work(db)
-    db.finish()
+    const app = new AppData(context, database)
+    const result = work(app)
+    app.finish()
     return result
   })
 }
@@ -69,12 +72,14 @@ export function execute(
   protocol: Protocol,
   engines: ScriptEngines,
 ): Outcome {
+  const { database = 0 } = request
   try {
-    return withKeyspace(context, (db): Outcome => {
-      const result = runRequest(db, request, engines)
+    return withData(context, database, (app): Outcome => {
+      const result = runRequest(app, request, engines)
       if (result instanceof Blocked) {
         const { keys, timeoutMs, retry } = result
-        return { block: { keys, timeoutMs, retry, timeoutReply: encodeReply(nullArray, protocol) } }
+        const timeoutReply = encodeReply(nullArray, protocol)
+        return { block: { database, keys, timeoutMs, retry, timeoutReply } }
       }
       return { reply: encodeReply(result, protocol) }
     })
@@ -85,17 +90,17 @@ export function execute(
 }
 
 /** Deletes a key whose deadline has passed, which reports it as changed. */
-export function expireIfDue(context: ExecutionContext, key: Bytes): void {
-  withKeyspace(context, db => db.find(key))
+export function expireIfDue(context: ExecutionContext, database: number, key: Bytes): void {
+  withData(context, database, app => app.selected.find(key))
 }
 
 /** Deletes about `limit` expired keys and discarded rows. Returns whether more may be left. */
 export function sweep(context: ExecutionContext, limit: number, includesHidden = true): boolean {
   // More at once could exceed what one request may write.
-  return withKeyspace(context, db => db.sweep(Math.min(limit, 2000), includesHidden))
+  return withData(context, 0, app => app.sweep(Math.min(limit, 2000), includesHidden))
 }
 
 /** Like `sweep`, but no key expires. */
 export function collectGarbage(context: ExecutionContext, limit: number): boolean {
-  return withKeyspace(context, db => db.collectGarbage(limit) <= 0)
+  return withData(context, 0, app => app.collectGarbage(limit) <= 0)
 }

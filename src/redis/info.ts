@@ -31,7 +31,21 @@ export function parseInfo(text: string): InfoSections {
   return Object.fromEntries(sections)
 }
 
-export function keyspaceFields(totals: Pick<Totals, 'keyCount' | 'expiringCount'>): InfoFields {
-  const { keyCount, expiringCount } = totals
-  return keyCount === 0 ? {} : { db0: `keys=${keyCount},expires=${expiringCount},avg_ttl=0` }
+export function keyspaceFields({ databases }: Totals): InfoFields {
+  const fields = databases.flatMap((one, number) =>
+    one?.keyCount
+      ? [[`db${number}`, `keys=${one.keyCount},expires=${one.expiringCount},avg_ttl=0`]]
+      : [],
+  )
+  return Object.fromEntries(fields)
+}
+
+/** The number of keys in each database that has any. */
+export function keyCountsIn({ Keyspace = {} }: InfoSections): Map<number, number> {
+  const counts = new Map<number, number>()
+  for (const [name, text] of Object.entries(Keyspace)) {
+    const [, database, count] = /^db(\d+):keys=([1-9]\d*)/.exec(`${name}:${text}`) ?? []
+    if (count !== undefined) counts.set(Number(database), Number(count))
+  }
+  return counts
 }

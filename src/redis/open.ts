@@ -6,7 +6,7 @@ import { RedisServer, type RedisServerDeps } from './server/server.ts'
 import { TimeShare } from './time-share.ts'
 
 export interface RedisDeps
-  extends Pick<RedisKeysDeps, 'store' | 'apps' | 'onFault'>,
+  extends Pick<RedisKeysDeps, 'store' | 'apps' | 'isUpgradePending' | 'onFault'>,
     Pick<RedisServerDeps, 'catchUp' | 'onEvicted'> {
   readonly config: RedisConfig
   readonly peers: RedisKeysDeps['peers'] & RedisServerDeps['peers']

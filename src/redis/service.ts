@@ -7,6 +7,7 @@
  * are committed. Small reads are answered by the client's node, after it has caught up with the
  * leader. Pub/sub goes from node to node, and needs neither the log nor a leader.
  */
+
 import { join } from 'node:path'
 import { FndError, ignoreOperational, StartError } from '../base/errors.ts'
 import { asFndError, contain, reportFault } from '../base/faults.ts'
@@ -35,6 +36,7 @@ import { type KeptKeys, ownerOfRedisPassword, type RedisApp } from '../store/sta
 import type { RedisReport } from '../wire/redis.ts'
 import type { WireRedisStatus } from '../wire/status.ts'
 import { runAdminCommands } from './admin-commands.ts'
+import { databasesSince } from './databases.ts'
 import { fullnessWarnings, registerRedisMetrics } from './monitoring.ts'
 import { openRedis } from './open.ts'
 import { pubSubMethod } from './pubsub/peer-stream.ts'
@@ -88,6 +90,7 @@ export class RedisService implements AsyncDisposable {
       store,
       peers,
       apps: () => this.#storedGenerations,
+      isUpgradePending: () => store.state.clusterVersion() < databasesSince,
       catchUp: () => readBarrier.linearize().catch(ignoreOperational),
       onEvicted: (appId, connections, reason) =>
         log.warn(

@@ -6,7 +6,10 @@ import type { WorkLimits } from './data/work.ts'
 export type Args = readonly Bytes[]
 
 /** One command, or the commands between `MULTI` and `EXEC`. */
-export type Request = { readonly command: Args } | { readonly transaction: readonly Args[] }
+export type Request = ({ readonly command: Args } | { readonly transaction: readonly Args[] }) & {
+  /** The database in which it begins, by default 0. The leader keeps none for a connection. */
+  readonly database?: number | undefined
+}
 
 export type Protocol = 2 | 3
 
@@ -47,6 +50,8 @@ export interface ExecutionLimits {
   readonly valueBytes: number
   readonly scriptSteps: number
   readonly scriptMemoryBytes: number
+  /** The cluster is below `databasesSince`. */
+  readonly isUpgradePending?: boolean | undefined
 }
 
 /** What `INFO` reports of an app. They are in the leader's memory, and start again with it. */
@@ -72,8 +77,8 @@ export interface ExecutionContext {
   usedBytes(): number
   random(): number
   /** Reports a write, deletion or expiry of a key, or of all keys, to watches and waiters. */
-  keyChanged(key: Bytes): void
-  allKeysChanged(): void
+  keyChanged(database: number, key: Bytes): void
+  allKeysChanged(database: number): void
   /** Keeps later leaders from going back before `nowMs`. Any write has this effect too. */
   logTime?(): void
   /** Publishes once the request is committed. Returns the number of subscribers. */

@@ -6,7 +6,7 @@ import { bytes, group, type Json, json } from './route.ts'
 const reportSchema = () =>
   t.Object({
     address: t.String({ description: 'The loopback address of the receiving node.' }),
-    keys: t.Nullable(t.Number({ description: 'Null if there is no leader to count them.' })),
+    keys: t.Nullable(t.Number({ description: 'In all databases. Null without a leader.' })),
     bytes: t.Number(),
     bytes_max: t.Number(),
     connections: t.Number({ description: 'On all reachable nodes.' }),
@@ -58,7 +58,7 @@ const redisUsageSchema = () =>
         t.Object({
           app_id: t.String(),
           app: t.String(),
-          keys: t.Nullable(t.Number({ description: 'Null if there is no leader to count them.' })),
+          keys: t.Nullable(t.Number({ description: 'In all databases. Null without a leader.' })),
           bytes: t.Number(),
           bytes_max: t.Number(),
           connections: t.Number(),
@@ -103,7 +103,7 @@ export const redisRoutes = {
     },
     'POST /fnd/v1/apps/:app_id/redis/flush': {
       summary: 'Delete all keys',
-      description: 'Connections stay open.',
+      description: 'It empties every database. Connections stay open.',
       params: appParams,
       response: json(redisSchema, 'The current state'),
       errors: [404, 409],
@@ -113,7 +113,8 @@ export const redisRoutes = {
       description:
         'The body is a pipeline in RESP2, of up to 10,000 commands and 80 MiB. Commands that ' +
         'block or need a connection, such as `MULTI`, are refused. The response ends early after ' +
-        'about 1 MiB; the commands without a reply have then not run.',
+        'about 1 MiB; the commands without a reply have then not run. Each request begins in ' +
+        'database 0, and `SELECT` holds until its end.',
       params: appParams,
       isRaw: true,
       rawBody: { type: 'application/octet-stream', schema: () => t.String(), isOptional: true },

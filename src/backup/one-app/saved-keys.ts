@@ -14,7 +14,7 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import type { KeptKeys } from '../../store/state/kinds/redis.ts'
 
 /** Returns the reply in RESP2. */
-export type SavedKeys = (command: Args) => Bytes
+export type SavedKeys = (command: Args, database: number) => Bytes
 
 const unlimited = Number.POSITIVE_INFINITY
 const limits = { appBytes: unlimited, valueBytes: unlimited, scriptSteps: 0, scriptMemoryBytes: 0 }
@@ -34,9 +34,10 @@ export function openSavedKeys(stored: StoredRows, { appId, generation }: KeptKey
   while (hasSlices) hasSlices = staged.applyNext()
 
   const engines = new ScriptEngines()
-  return command => {
+  return (command, database) => {
     const request = { appId, rows, nowMs: Date.now(), limits, work: longWork }
-    const outcome = execute(new RequestContext(request, overlay, ports), { command }, 2, engines)
+    const context = new RequestContext(request, overlay, ports)
+    const outcome = execute(context, { command, database }, 2, engines)
     assert('reply' in outcome, 'a copy uses no blocking command')
     return outcome.reply
   }

@@ -50,7 +50,7 @@ function fillStream(db: Keyspace, head: Head, value: StreamValue): void {
   stream.entriesAdded = value.entriesAdded
   stream.save()
   for (const { consumers, pending, ...position } of value.groups) {
-    const group = { ...position, number: db.newId(), pendingCount: 0 }
+    const group = { ...position, number: db.app.newId(), pendingCount: 0 }
     for (const consumer of consumers) stream.saveConsumer(group, consumer)
     for (const entry of pending) stream.savePending(group, entry)
     stream.saveGroup(group)

@@ -1,9 +1,10 @@
 import type { Bytes } from '../../store/redis/codec.ts'
-import { fail } from '../data/failure.ts'
+import { Abort, fail } from '../data/failure.ts'
 import type { Head, Keyspace } from '../data/keyspace.ts'
 import { interimMark } from '../data/ordered-rows.ts'
 import { SortedSet } from '../data/sorted-set.ts'
 import type { Row } from '../data/store.ts'
+import { notUpgraded, parseDatabase } from '../databases.ts'
 import { ok, status } from '../reply.ts'
 import type { Args } from '../types.ts'
 import {
@@ -12,7 +13,6 @@ import {
   deadlineOf,
   type Family,
   failSyntax,
-  integer,
   matcherOf,
   Options,
   parseScan,
@@ -20,9 +20,13 @@ import {
 
 const sameObjects = 'source and destination objects are the same'
 
-/** An app has only database 0. */
-export function checkDatabase(index: Bytes): void {
-  if (integer(index) !== 0) fail('DB index is out of range')
+/** The database that an argument names. */
+export function databaseOf({ app, context }: Keyspace, text: Bytes): Keyspace {
+  const number = parseDatabase(text)
+  if (typeof number === 'string') fail(number)
+  // After an ordinary error, the rest of a transaction would run in database 0.
+  if (number !== 0 && context.limits.isUpgradePending) throw new Abort(notUpgraded)
+  return app.database(number)
 }
 
 const del: Command = (db, words) => {
@@ -111,24 +115,42 @@ function* memberRowsOf(db: Keyspace, head: Head): Generator<Row> {
   }
 }
 
+function copyKey(db: Keyspace, source: Head, targetDb: Keyspace, key: Bytes): void {
+  const target = cloneHead(targetDb, source, key)
+  if (source.id !== 0) {
+    const rows = [...memberRowsOf(db, source)]
+    const members = targetDb.membersOf(target)
+    for (const [row, value] of rows) db.store.put(members + row, value)
+  }
+  targetDb.save(target)
+}
+
 const copy: Command = (db, words) => {
   const [, from, to] = words
   let mayReplace = false
+  let targetDb = db
   for (const options = new Options(words, 3); options.left > 0;) {
     const name = options.name()
-    if (name === 'db') checkDatabase(options.value())
+    if (name === 'db') targetDb = databaseOf(db, options.value())
     else mayReplace = name === 'replace' || failSyntax()
   }
-  if (from === to) fail(sameObjects)
+  if (from === to && targetDb === db) fail(sameObjects)
   const source = db.find(from)
-  if (source === undefined || (!mayReplace && db.find(to))) return 0
-  const target = cloneHead(db, source, to)
-  if (source.id !== 0) {
-    const rows = [...memberRowsOf(db, source)]
-    const members = db.membersOf(target)
-    for (const [row, value] of rows) db.store.put(members + row, value)
-  }
-  db.save(target)
+  if (source === undefined || (!mayReplace && targetDb.find(to))) return 0
+  copyKey(db, source, targetDb, to)
+  return 1
+}
+
+/** The members are copied, since `FLUSHDB` discards all rows under the prefix of a database. */
+const move: Command = (db, [, key, index]) => {
+  const targetDb = databaseOf(db, index)
+  if (targetDb === db) fail(sameObjects)
+  const source = db.find(key)
+  if (source === undefined || targetDb.find(key)) return 0
+  // A full app may move keys. The check frees the rows that its earlier moves have left behind.
+  db.app.isFull()
+  copyKey(db, source, targetDb, key)
+  db.remove(source)
   return 1
 }
 
@@ -159,10 +181,7 @@ export const keyCommands: Family = {
     return ok
   },
   renamenx: (db, [, from, to]) => rename(db, from, to, false),
-  move(_, [, , index]) {
-    checkDatabase(index)
-    return fail(sameObjects)
-  },
+  move,
   randomkey: db => db.randomKey() ?? null,
   keys(db, [, pattern]) {
     const matches = matcherOf(db, pattern)

@@ -1,7 +1,7 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import { fitsArity } from '../command-table.ts'
+import type { AppData } from '../data/app-data.ts'
 import { Abort, CommandError, fail } from '../data/failure.ts'
-import type { Keyspace } from '../data/keyspace.ts'
 import { type Budget, type Engine, type Script, sha1 } from '../lua/engine.ts'
 import type { ScriptEngines } from '../lua/engines.ts'
 import { error, ok, type Reply } from '../reply.ts'
@@ -14,53 +14,53 @@ export const overdraftFactor = 1.1
 
 /** The scripting commands of one request. A script's text is a row, beside one that marks it. */
 export class Scripts {
-  private readonly db: Keyspace
+  private readonly app: AppData
   private readonly engines: ScriptEngines
   private startedBudget: Budget | undefined
 
-  constructor(db: Keyspace, engines: ScriptEngines) {
-    this.db = db
+  constructor(app: AppData, engines: ScriptEngines) {
+    this.app = app
     this.engines = engines
   }
 
   private get budget(): Budget {
-    const { limits, work } = this.db.context
+    const { limits, work } = this.app.context
     const timeMs = Math.max(work.scriptMs, limits.scriptSteps / 10_000)
     this.startedBudget ??= { limits, steps: 0, deadlineMs: performance.now() + timeMs }
     return this.startedBudget
   }
 
   private exists(sha: string): boolean {
-    return sha.length === 40 && this.db.store.get(this.db.scriptPrefix + sha) !== undefined
+    return sha.length === 40 && this.app.store.get(this.app.scriptPrefix + sha) !== undefined
   }
 
   private compile(engine: Engine, source: Bytes, mustStore: boolean): Script {
-    const { db } = this
-    db.checkValueSize(source.length)
+    const { app } = this
+    app.selected.checkValueSize(source.length)
     const sha = sha1(source)
     const script = engine.find(sha) ?? engine.compile(sha, source, this.budget)
     if (this.exists(sha)) return script
-    if (!db.isFull()) {
-      db.store.put(db.scriptPrefix + sha, '')
-      db.store.put(`${db.scriptPrefix}${sha}t`, source)
+    if (!app.isFull()) {
+      app.store.put(app.scriptPrefix + sha, '')
+      app.store.put(`${app.scriptPrefix}${sha}t`, source)
     } else if (mustStore) throw new CommandError(outOfMemory)
     return script
   }
 
   private recall(engine: Engine, sha: string): Script {
-    const source = () => this.db.store.get(`${this.db.scriptPrefix}${sha}t`) ?? ''
+    const source = () => this.app.store.get(`${this.app.scriptPrefix}${sha}t`) ?? ''
     return engine.find(sha) ?? engine.compile(sha, source(), this.budget)
   }
 
   /** The function behind `redis.call`. */
   private callerFor({ flags }: Script, isReadOnlyCommand: boolean): (args: Args) => Reply {
-    const { db } = this
+    const { app } = this
     const isReadOnly = isReadOnlyCommand || flags?.includes('no-writes')
     // As in Redis, a script that has begun to write may finish when the app is full.
     let mayFill = flags?.includes('allow-oom')
     if (flags && !flags.includes('no-writes')) {
       if (isReadOnly) fail('Can not execute a script with write flag using *_ro command.')
-      if (!mayFill && db.isFull()) throw new CommandError(outOfMemory)
+      if (!mayFill && app.isFull()) throw new CommandError(outOfMemory)
     }
     return args => {
       const definition = definitionOf(args[0] ?? '')
@@ -74,14 +74,14 @@ export class Scripts {
       if (isWrite && isReadOnly) {
         return error('ERR Write commands are not allowed from read-only scripts.')
       }
-      if (!mayFill && needsSpace(definition, args) && db.isFull()) return error(outOfMemory)
+      if (!mayFill && needsSpace(definition, args) && app.isFull()) return error(outOfMemory)
       mayFill ||= isWrite
-      return withoutBlocking(runCommand(db, run, definition, args))
+      return withoutBlocking(runCommand(app.selected, run, definition, args))
     }
   }
 
   private evaluate(name: string, words: Words): Reply {
-    const { db } = this
+    const { app } = this
     const sha = name.startsWith('evalsha') ? words[1].toLowerCase() : undefined
     const failMissing = () => fail('No matching script. Please use EVAL.', 'NOSCRIPT')
     if (sha !== undefined && sha.length !== 40) failMissing()
@@ -89,20 +89,26 @@ export class Scripts {
     if (keyCount > words.length - 3) fail("Number of keys can't be greater than number of args")
     if (keyCount < 0) fail("Number of keys can't be negative")
     if (sha !== undefined && !this.exists(sha)) failMissing()
-    const bytesBefore = db.context.usedBytes()
-    const reply = this.engines.use(db.context.appId, engine => {
+    const bytesBefore = app.context.usedBytes()
+    const reply = this.engines.use(app.context.appId, engine => {
       const script = sha ? this.recall(engine, sha) : this.compile(engine, words[1], false)
       const invocation = {
         keys: words.slice(3, 3 + keyCount),
         args: words.slice(3 + keyCount),
         call: this.callerFor(script, name.endsWith('_ro')),
-        random: () => db.context.random(),
+        random: () => app.context.random(),
       }
-      return engine.run(script, invocation, this.budget)
+      const { selected } = app
+      try {
+        return engine.run(script, invocation, this.budget)
+      } finally {
+        // As in Redis, a script's `SELECT` ends with the script.
+        app.selected = selected
+      }
     })
-    const { appBytes } = db.context.limits
+    const { appBytes } = app.context.limits
     const bytesMax = Math.max(bytesBefore, appBytes * overdraftFactor)
-    if (bytesBefore >= appBytes && db.exceeds(bytesMax)) throw new Abort(outOfMemory)
+    if (bytesBefore >= appBytes && app.exceeds(bytesMax)) throw new Abort(outOfMemory)
     return reply
   }
 
@@ -110,8 +116,8 @@ export class Scripts {
     if (words.length > 3 || (words.length === 3 && !/^a?sync$/i.test(words[2]))) {
       fail('SCRIPT FLUSH only support SYNC|ASYNC option')
     }
-    this.db.flushScripts()
-    this.engines.drop(this.db.context.appId)
+    this.app.flushScripts()
+    this.engines.drop(this.app.context.appId)
     return ok
   }
 

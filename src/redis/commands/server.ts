@@ -1,13 +1,26 @@
 /** Commands without keys. A connection answers some itself, except in a transaction or script. */
 import { fail } from '../data/failure.ts'
+import type { Keyspace } from '../data/keyspace.ts'
 import { formatInfo, keyspaceFields } from '../info.ts'
 import { ok, status, verbatim } from '../reply.ts'
 import { type Command, type Family, failArity, failSyntax, integer } from './arguments.ts'
-import { checkDatabase } from './keys.ts'
+import { databaseOf } from './keys.ts'
 
-const flush: Command = (db, words) => {
-  if (words.length > 2 || (words.length === 2 && !/^a?sync$/i.test(words[1]))) failSyntax()
-  db.flush()
+function flush(choose: (db: Keyspace) => Keyspace[]): Command {
+  return (db, words) => {
+    if (words.length > 2 || (words.length === 2 && !/^a?sync$/i.test(words[1]))) failSyntax()
+    db.app.flush(choose(db))
+    return ok
+  }
+}
+
+const swapdb: Command = (db, [, first, second]) => {
+  for (const [name, text] of Object.entries({ first, second })) {
+    const invalid = `invalid ${name} DB index`
+    const number = integer(text, invalid)
+    if (number !== (number | 0)) fail(invalid)
+  }
+  db.app.swap(databaseOf(db, first), databaseOf(db, second))
   return ok
 }
 
@@ -20,15 +33,15 @@ function publish(isSharded: boolean): Command {
 }
 
 export const serverCommands: Family = {
-  flushdb: flush,
-  flushall: flush,
+  flushdb: flush(db => [db]),
+  flushall: flush(db => db.app.usedDatabases()),
   /** The leader's part of `INFO`. */
   info(db, words) {
     const { id, hits, misses, expired, writes } = db.context.counters
     const sections = {
       Persistence: { rdb_changes_since_last_save: writes, fnd_counters_id: id },
       Stats: { expired_keys: expired, keyspace_hits: hits, keyspace_misses: misses },
-      Keyspace: keyspaceFields(db),
+      Keyspace: keyspaceFields(db.app.totals),
     }
     return verbatim(formatInfo(sections, words.slice(1)))
   },
@@ -41,16 +54,10 @@ export const serverCommands: Family = {
     if (words.length > 2) failArity('ping')
     return words[1] ?? status('PONG')
   },
-  select(_, [, index]) {
-    checkDatabase(index)
+  select(db, [, index]) {
+    db.app.selected = databaseOf(db, index)
     return ok
   },
-  swapdb(_, [, first, second]) {
-    const indexes = [
-      integer(first, 'invalid first DB index'),
-      integer(second, 'invalid second DB index'),
-    ]
-    return indexes.some(index => index !== 0) ? fail('DB index is out of range') : ok
-  },
+  swapdb,
   unwatch: () => ok,
 }

@@ -71,7 +71,7 @@ const createGroup: Command = (db, words) => {
   const lastId = id === '$' ? stream.lastId : parseId(id)
   if (stream.group(name)) fail('Consumer Group name already exists', 'BUSYGROUP')
   if (!stream.exists) stream.save()
-  stream.saveGroup({ name, number: db.newId(), lastId, entriesRead, pendingCount: 0 })
+  stream.saveGroup({ name, number: db.app.newId(), lastId, entriesRead, pendingCount: 0 })
   return ok
 }
 

@@ -2,13 +2,13 @@
 
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { ExecutionContext } from '../types.ts'
-import { hashed, isLong, Reader, readUint, sized, uint32, uint56, varint } from './encoding.ts'
+import { hashed, isLong, Reader, readUint, sized, uint56, varint } from './encoding.ts'
 import { fail } from './failure.ts'
 import { OrderedRows } from './ordered-rows.ts'
 import { pagedMark, readPages } from './pages.ts'
 import { decodeSpans, encodeSpans, noSpans, type Span } from './spans.ts'
-import { type Row, Store, take } from './store.ts'
-import { decodeTotals, encodeTotals, totalsRow } from './totals.ts'
+import { type Row, type Store, take } from './store.ts'
+import { type DatabaseTotals, decodeTotals, prefixOf, type Totals, totalsOf } from './totals.ts'
 
 /** The position in this list is stored. */
 const keyTypes = ['string', 'hash', 'list', 'set', 'zset', 'stream'] as const
@@ -42,22 +42,14 @@ export interface Head {
 export const longestInlineString = 2048
 /** A deleted key with more members leaves them to the sweep. */
 const mostMembersDeletedAtOnce = 64
-const rowsFreedOnDemand = 2000
 
 export function isPaged(head: Head): boolean {
   return head.type === 'string' && head.id !== 0 && head.data === pagedMark
 }
 
-const firstPrefix = `d${uint32(0)}`
-
-/** Most apps never flush their keys, and every request needs this. */
-function prefixOf(generation: number): Bytes {
-  return generation === 0 ? firstPrefix : `d${uint32(generation)}`
-}
-
 /** The start of the rows of heads, given the row of totals. The hashed key follows it. */
-export function headsPrefixOf(totals: Bytes | undefined): Bytes {
-  return `${prefixOf(decodeTotals(totals).generation)}k`
+export function headsPrefixOf(totals: Bytes | undefined, database: number): Bytes {
+  return `${prefixOf(totalsOf(decodeTotals(totals), database))}k`
 }
 
 /** The value in a head's row, if it is a string that lies there and has not expired. */
@@ -78,45 +70,65 @@ function hasPassed(deadline: number, nowMs: number): boolean {
   return deadline !== 0 && deadline < nowMs
 }
 
-/** The keys of one app during one request. */
+/** What a database and its commands need of their app. app-data.ts describes the members. */
+export interface Databases {
+  readonly context: ExecutionContext
+  readonly store: Store
+  readonly totals: Totals
+  selected: Keyspace
+  areTotalsChanged: boolean
+  database(number: number): Keyspace
+  usedDatabases(): Keyspace[]
+  flush(databases: readonly Keyspace[]): void
+  swap(first: Keyspace, second: Keyspace): void
+  newId(): number
+  discard(prefix: Bytes): void
+  isFull(): boolean
+}
+
+/** The keys of one database during one request. */
 export class Keyspace {
+  readonly app: Databases
+  readonly number: number
   readonly context: ExecutionContext
   readonly store: Store
   readonly nowMs: number
-  keyCount: number
-  expiringCount: number
+  prefix: Bytes
   hasDroppedStream = false
-  private generation: number
-  private scriptGeneration: number
-  private lastId: number
-  private prefix: Bytes
-  private areTotalsChanged = false
-  private isFlushed = false
+  private totals: DatabaseTotals
+  private areAllChanged = false
   private readonly heads = new Map<Bytes, Head>()
   private changedKeys: Set<Bytes> | undefined
 
-  constructor(context: ExecutionContext) {
-    this.context = context
-    this.store = new Store(context.rows, context.work)
-    this.nowMs = context.nowMs
-    const totals = decodeTotals(this.store.get(totalsRow))
-    this.generation = totals.generation
-    this.scriptGeneration = totals.scriptGeneration
-    this.lastId = totals.lastId
-    this.keyCount = totals.keyCount
-    this.expiringCount = totals.expiringCount
-    this.prefix = prefixOf(this.generation)
+  constructor(app: Databases, number: number) {
+    this.app = app
+    this.number = number
+    this.context = app.context
+    this.store = app.store
+    this.nowMs = app.context.nowMs
+    this.totals = totalsOf(app.totals, number)
+    this.prefix = prefixOf(this.totals)
   }
 
-  /** Ends a request that keeps its effects. */
-  finish(): void {
-    if (this.areTotalsChanged) {
-      const { generation, scriptGeneration, lastId, keyCount, expiringCount } = this
-      const totals = { generation, scriptGeneration, lastId, keyCount, expiringCount }
-      this.store.put(totalsRow, encodeTotals(totals))
-    }
-    if (this.isFlushed) this.context.allKeysChanged()
-    if (this.changedKeys) for (const key of this.changedKeys) this.context.keyChanged(key)
+  get keyCount(): number {
+    return this.totals.keyCount
+  }
+
+  /** Tells watches and waiters what the request has changed. */
+  reportChanges(): void {
+    const { context, number, changedKeys } = this
+    if (this.areAllChanged) context.allKeysChanged(number)
+    if (changedKeys) for (const key of changedKeys) context.keyChanged(number, key)
+  }
+
+  /** Makes the keys of another generation those of this database. */
+  replaceAll(totals: DatabaseTotals): void {
+    this.totals = totals
+    this.prefix = prefixOf(totals)
+    this.heads.clear()
+    this.areAllChanged = true
+    this.app.totals.databases[this.number] = totals
+    this.app.areTotalsChanged = true
   }
 
   private decode(row: Bytes, value: Bytes | undefined, key?: Bytes): Head {
@@ -243,8 +255,8 @@ export class Keyspace {
 
   private setStored(head: Head, isStored: boolean): void {
     head.isStored = isStored
-    this.keyCount += isStored ? 1 : -1
-    this.areTotalsChanged = true
+    this.totals.keyCount += isStored ? 1 : -1
+    this.app.areTotalsChanged = true
   }
 
   private index(head: Head, time: number): void {
@@ -252,8 +264,8 @@ export class Keyspace {
       this.store.delete(`${this.prefix}x${uint56(head.indexedAt)}${head.row}`)
     if (time !== 0) this.store.put(`${this.prefix}x${uint56(time)}${head.row}`, '')
     const added = Math.sign(time) - Math.sign(head.indexedAt)
-    this.expiringCount += added
-    this.areTotalsChanged ||= added !== 0
+    this.totals.expiringCount += added
+    this.app.areTotalsChanged ||= added !== 0
     head.indexedAt = time
   }
 
@@ -265,14 +277,9 @@ export class Keyspace {
     head.awaitsSweep = hasHidden
   }
 
-  newId(): number {
-    this.areTotalsChanged = true
-    return ++this.lastId
-  }
-
   /** The prefix of the rows of a key's members. */
   membersOf(head: Head): Bytes {
-    head.id ||= this.newId()
+    head.id ||= this.app.newId()
     head.members ??= `${this.prefix}m${uint56(head.id)}`
     return head.members
   }
@@ -288,12 +295,13 @@ export class Keyspace {
       if (isPaged(head)) {
         const isGone =
           !this.store.isBusy && this.store.deleteRange(members, mostMembersDeletedAtOnce) > 0
-        if (!isGone) this.discard(members)
+        if (!isGone) this.app.discard(members)
       } else if (head.type === 'string') this.store.delete(members)
-      else if (head.type === 'stream' || head.hidden.length > 0) this.discard(members)
+      else if (head.type === 'stream' || head.hidden.length > 0) this.app.discard(members)
       else if (head.count > 0) {
         const isSmall = head.count <= mostMembersDeletedAtOnce && !this.store.isBusy
-        if (!isSmall || this.store.deleteRange(members, 4 * head.count) <= 0) this.discard(members)
+        if (!isSmall || this.store.deleteRange(members, 4 * head.count) <= 0)
+          this.app.discard(members)
       }
     }
     head.id = 0
@@ -302,11 +310,6 @@ export class Keyspace {
     head.hidden = noSpans
     head.items = undefined
     head.members = undefined
-  }
-
-  /** Leaves all rows under a prefix, which is never used again, to the sweep. */
-  discard(prefix: Bytes): void {
-    this.store.put(`g${prefix}`, '')
   }
 
   /** The size of the head's row, and of the row of its deadline. */
@@ -373,58 +376,11 @@ export class Keyspace {
     }
   }
 
-  flush(): void {
-    if (this.keyCount === 0) return
-    this.discard(this.prefix)
-    this.prefix = prefixOf(++this.generation)
-    this.keyCount = 0
-    this.expiringCount = 0
-    this.heads.clear()
-    this.areTotalsChanged = true
-    this.isFlushed = true
-    this.collectGarbage(rowsFreedOnDemand)
-  }
-
-  get scriptPrefix(): Bytes {
-    return `s${uint32(this.scriptGeneration)}`
-  }
-
-  flushScripts(): void {
-    this.discard(this.scriptPrefix)
-    this.scriptGeneration++
-    this.areTotalsChanged = true
-  }
-
-  /** Deletes up to `limit` discarded or hidden rows, and returns how much of the limit is left. */
-  collectGarbage(limit: number, includesHidden = true): number {
-    let left = limit
-    for (const [prefix] of take(this.store.range('g'), limit)) {
-      if (this.store.isBusy) return 0
-      left = this.deleteDiscarded(prefix, left)
-      if (left <= 0) break
-    }
-    while (includesHidden && left > 0) {
-      if (this.store.isBusy) return 0
-      const spent = this.sweepHidden(left)
-      if (spent === 0) break
-      left -= spent
-    }
-    return left
-  }
-
-  /** Returns the rest of the budget. */
-  private deleteDiscarded(prefix: Bytes, budget: number): number {
-    const left = this.store.deleteRange(prefix, budget)
-    if (left <= 0) return left
-    this.store.delete(`g${prefix}`)
-    return left - 1
-  }
-
   /**
    * Deletes some hidden rows, and returns how much of the budget that took, or 0 if it could not.
    * It changes no member, so it reports no change, and lets no key expire.
    */
-  private sweepHidden(budget: number): number {
+  sweepHidden(budget: number): number {
     const row = take(this.store.range(`${this.prefix}h`), 1)[0]?.[0]
     if (row === undefined) return 0
     const stored = this.decode(row, this.store.get(`${this.prefix}k${row}`))
@@ -441,8 +397,8 @@ export class Keyspace {
     return spent
   }
 
-  /** Deletes expired keys and discarded rows. Returns whether more may be left. */
-  sweep(limit: number, includesHidden: boolean): boolean {
+  /** Deletes expired keys. Returns whether more may be left. */
+  sweepExpired(limit: number): boolean {
     const due: Row[] = take(this.store.range(`${this.prefix}x`, '', uint56(this.nowMs)), limit)
     let left = limit
     for (const [entry] of due) {
@@ -457,29 +413,6 @@ export class Keyspace {
         this.write(head)
       }
       if (left <= 0 || this.store.isBusy) return true
-    }
-    return this.collectGarbage(limit, includesHidden) <= 0
-  }
-
-  /** Whether the app has used up its bytes, even without its hidden and discarded rows. */
-  isFull(): boolean {
-    const { context } = this
-    if (context.usedBytes() < context.limits.appBytes) return false
-    this.collectGarbage(rowsFreedOnDemand)
-    // The limit is negative while the disk is full, and no deletion gets below that.
-    return context.limits.appBytes < 0 || this.exceeds(context.limits.appBytes - 1)
-  }
-
-  /**
-   * Whether the app is larger than `bytes` without its hidden and discarded rows. It deletes as
-   * many as that takes and the request may, because an app that has made room must have it at once.
-   */
-  exceeds(bytes: number): boolean {
-    while (this.context.usedBytes() > bytes) {
-      if (this.store.isNearLimit) return true
-      const [discarded] = take(this.store.range('g'), 1)
-      if (discarded !== undefined) this.deleteDiscarded(discarded[0], rowsFreedOnDemand)
-      else if (this.sweepHidden(rowsFreedOnDemand) === 0) return true
     }
     return false
   }

@@ -183,7 +183,7 @@ export class Stream {
 
   deleteGroup(group: Group): void {
     this.db.store.delete(this.groupsPrefix + shorten(group.name))
-    this.db.discard(this.groupPrefix(group, ''))
+    this.db.app.discard(this.groupPrefix(group, ''))
   }
 
   consumer(group: Group, name: Bytes): Consumer | undefined {

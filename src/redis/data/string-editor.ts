@@ -96,7 +96,7 @@ export class StringEditor {
       this.changedPages.set(number, this.page(number))
     }
     db.overwrite(head.key, 'string')
-    head.id = db.newId()
+    head.id = db.app.newId()
     head.data = pagedMark
   }
 }

@@ -2,6 +2,7 @@
 
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { WorkLimits } from '../data/work.ts'
+import { qualifiedKey } from '../databases.ts'
 import type { ExecutionContext, ExecutionLimits, KeyCounters } from '../types.ts'
 import type { Publication } from './messages.ts'
 import type { Overlay } from './rows/overlay.ts'
@@ -20,8 +21,8 @@ export class RequestContext implements ExecutionContext {
   readonly nowMs: number
   readonly limits: ExecutionLimits
   work: WorkLimits
-  /** Undefined stands for all keys. */
-  readonly changedKeys: (Bytes | undefined)[] = []
+  /** Qualified keys. A number stands for all keys of that database. */
+  readonly changedKeys: (Bytes | number)[] = []
   readonly publications: Publication[] = []
   isTimeLogged = false
   readonly #overlay: Undoable
@@ -53,12 +54,12 @@ export class RequestContext implements ExecutionContext {
     return this.#ports.random()
   }
 
-  keyChanged(key: Bytes): void {
-    this.changedKeys.push(key)
+  keyChanged(database: number, key: Bytes): void {
+    this.changedKeys.push(qualifiedKey(database, key))
   }
 
-  allKeysChanged(): void {
-    this.changedKeys.push(undefined)
+  allKeysChanged(database: number): void {
+    this.changedKeys.push(database)
   }
 
   logTime(): void {

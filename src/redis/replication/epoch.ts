@@ -45,6 +45,7 @@ export interface EpochDeps {
   readonly trialWork: WorkLimits
   readonly apps: () => Apps
   readonly spareBytes: () => number
+  readonly isUpgradePending?: () => boolean
   readonly startThread: (start: EpochStart, events: ThreadEvents) => ExecutorThread
   readonly onFault: OnFault
 }
@@ -270,6 +271,7 @@ export class Epoch {
       durableSequence: durable.epoch === this.number ? durable.sequence : -1,
       spareBytes: spareBytes(),
       isWriteBehind: db.isWriteBehind,
+      isUpgradePending: this.#deps.isUpgradePending?.(),
       longResults: this.#longResults,
     })
     this.#longResults = undefined

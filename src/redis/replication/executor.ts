@@ -167,10 +167,11 @@ export class Executor {
   }
 
   #accept(input: PassInput): void {
-    const { messages, apps, durableSequence, spareBytes } = input
+    const { messages, apps, durableSequence, spareBytes, isUpgradePending } = input
     this.#overlay.dropDurable(durableSequence)
     // Commands then refuse what may add data, as they do for a full app.
-    this.#limits = spareBytes < 0 ? { ...this.#start.limits, appBytes: -1 } : this.#start.limits
+    const appBytes = spareBytes < 0 ? -1 : this.#start.limits.appBytes
+    this.#limits = { ...this.#start.limits, appBytes, isUpgradePending }
     if (apps !== undefined) this.#setApps(apps)
     this.#long.beginPass(input)
     for (const reader = new Reader(messages); reader.hasMore;) {
@@ -434,7 +435,7 @@ export class Executor {
       return true
     }
     const progress = newProgress([])
-    const request = { command: block.retry }
+    const request = { command: block.retry, database: block.database }
     const outcome = this.#runRequest(stream, batch, request, progress)
     if (outcome === undefined || 'block' in outcome) return false
     // A key of another type does not wake a waiter, unless that may be its destination or group.

@@ -9,7 +9,7 @@ import { type Bytes, field, Reader, uint } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import { encodeEffect, encodeRedisEntry } from '../../store/redis/entry.ts'
 import { nameOf } from '../command-table.ts'
-import { Keyspace } from '../data/keyspace.ts'
+import { AppData } from '../data/app-data.ts'
 import { LongWork, leaveToExecutor, smallWork, type WorkLimits } from '../data/work.ts'
 import type { ExecutionLimits, Protocol, Request, Rows } from '../types.ts'
 import { type ContextPorts, RequestContext } from './context.ts'
@@ -129,7 +129,9 @@ class Pass {
     const replies = context.atomically(() =>
       requests.map(one => runRequest(context, one, protocol)),
     )
-    for (const key of context.changedKeys) app.changedKeys += field(key ?? leaveToExecutor())
+    for (const key of context.changedKeys) {
+      app.changedKeys += typeof key === 'string' ? field(key) : leaveToExecutor()
+    }
     const answer = encodeAnswer({ id, isWatching: false, replies, publications: none, retry: none })
     const last = this.parcels.at(-1)
     if (last?.[0] === stream) last[1] += answer
@@ -148,12 +150,12 @@ class Pass {
 }
 
 function runRequest(context: RequestContext, request: Request, protocol: Protocol): Bytes {
-  const keys = new Keyspace(context)
-  if (!('command' in request) || keys.isFull()) leaveToExecutor()
-  const reply = replyTo(request.command, keys, protocol)
+  const app = new AppData(context, request.database)
+  if (!('command' in request) || app.isFull()) leaveToExecutor()
+  const reply = replyTo(request.command, app.selected, protocol)
   // The blocked readers of its groups must get their error now.
-  if (keys.hasDroppedStream) leaveToExecutor()
-  keys.finish()
+  if (app.selected.hasDroppedStream) leaveToExecutor()
+  app.finish()
   return reply.length > replyBytesMax ? leaveToExecutor() : reply
 }
 

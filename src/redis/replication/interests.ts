@@ -1,11 +1,13 @@
 /** The watches and waiters of all nodes' sessions. They exist only in the leader's memory. */
 
 import type { Bytes } from '../../store/redis/codec.ts'
+import { qualifiedKey } from '../databases.ts'
 import type { Block } from '../execute.ts'
 import type { Batch } from './messages.ts'
 
 export interface Watch {
   readonly appId: string
+  /** Qualified with their databases. */
   readonly keys: Set<Bytes>
   isTripped: boolean
 }
@@ -59,7 +61,7 @@ export class Interests {
   /** By stream and session. */
   readonly #watches = new Table<number, number, Watch>()
   readonly #waiters = new Table<number, number, Waiter>()
-  /** By app and key. */
+  /** By app and qualified key. */
   readonly #byKey = new Table<string, Bytes, Set<Watch | Waiter>>()
   readonly #deadlines = new Map<Waiter, number>()
   /** By app: the waiters whose keys have changed, in the order in which they are served. */
@@ -109,7 +111,7 @@ export class Interests {
   addWaiter(waiter: Waiter): void {
     const { stream, batch, block, sinceMs } = waiter
     this.#waiters.set(stream, batch.session, waiter)
-    for (const key of block.keys) this.#link(batch.appId, key, waiter)
+    for (const key of keysOf(block)) this.#link(batch.appId, key, waiter)
     if (block.timeoutMs === 0) return
     this.#deadlines.set(waiter, sinceMs + block.timeoutMs)
     this.nextDeadlineMs = Math.min(this.nextDeadlineMs, sinceMs + block.timeoutMs)
@@ -117,7 +119,7 @@ export class Interests {
 
   removeWaiter(waiter: Waiter): void {
     this.#waiters.delete(waiter.stream, waiter.batch.session)
-    this.#unlink(waiter.batch.appId, waiter.block.keys, waiter)
+    this.#unlink(waiter.batch.appId, keysOf(waiter.block), waiter)
     this.#deadlines.delete(waiter)
     this.#ready.delete(waiter.batch.appId, waiter)
     this.#parked.delete(waiter.batch.appId, waiter)
@@ -136,10 +138,13 @@ export class Interests {
     }
   }
 
-  /** Trips the watches of a key, or of all keys, and makes their waiters ready. */
-  changed(appId: string, key?: Bytes): void {
+  /**
+   * Trips the watches, and makes the waiters ready: those of a qualified key, of a database given
+   * by its number, or of all keys.
+   */
+  changed(appId: string, key?: Bytes | number): void {
     if (this.#byKey.isEmpty) return
-    const keys = key === undefined ? this.#byKey.group(appId).keys() : [key]
+    const keys = typeof key === 'string' ? [key] : this.#keysIn(appId, key)
     for (const each of keys) {
       const waiters: Waiter[] = []
       for (const interest of this.#byKey.get(appId, each) ?? []) {
@@ -149,6 +154,14 @@ export class Interests {
       // After a leader change, waiters register again in any order.
       for (const waiter of waiters.sort((a, b) => a.sinceMs - b.sinceMs)) this.#setReady(waiter)
     }
+  }
+
+  #keysIn(appId: string, database: number | undefined): Iterable<Bytes> {
+    const prefix = database === undefined ? '' : qualifiedKey(database, '')
+    return this.#byKey
+      .group(appId)
+      .keys()
+      .filter(key => key.startsWith(prefix))
   }
 
   takeReady(appId: string): Waiter | undefined {
@@ -208,8 +221,14 @@ export class Interests {
   }
 }
 
+function keysOf({ database, keys }: Block): Bytes[] {
+  return keys.map(key => qualifiedKey(database, key))
+}
+
 export function isSameWait(a: Waiter, b: Waiter): boolean {
   const [first, second] = [a.block.retry, b.block.retry]
   if (a.batch.appId !== b.batch.appId || first.length !== second.length) return false
-  return first.every((argument, at) => argument === second[at])
+  return (
+    a.block.database === b.block.database && first.every((argument, at) => argument === second[at])
+  )
 }

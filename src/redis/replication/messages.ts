@@ -169,16 +169,20 @@ export function mayBlock(request: Request | undefined): boolean {
   return isBlocking(request.command[0]?.toLowerCase() ?? '', request.command)
 }
 
+/** A node of 0.9.0 reads only the kinds 0 and 1, so it must not be sent another database. */
 export function encodeRequest(request: Request): Bytes {
+  const kind = 2 * (request.database ?? 0)
   return 'command' in request
-    ? flag(false) + encodeArgs(request.command)
-    : flag(true) + list(request.transaction, encodeArgs)
+    ? uint(kind) + encodeArgs(request.command)
+    : uint(kind + 1) + list(request.transaction, encodeArgs)
 }
 
 export function readRequest(reader: Reader): Request {
-  return reader.uint() === 0
-    ? { command: readArgs(reader) }
-    : { transaction: reader.list(readArgs) }
+  const kind = reader.uint()
+  const database = kind >> 1
+  return (kind & 1) === 0
+    ? { command: readArgs(reader), database }
+    : { transaction: reader.list(readArgs), database }
 }
 
 function encodeArgs(args: Args): Bytes {

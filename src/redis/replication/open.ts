@@ -29,6 +29,7 @@ export interface RedisKeysDeps
   readonly limits: ExecutionLimits
   /** Rows of any other app or generation are removed. */
   readonly apps: () => Apps
+  readonly isUpgradePending: () => boolean
   /** Delivers a message of a script or transaction, on the client's node, after the commit. */
   readonly publish: (appId: string, channel: Bytes, message: Bytes, isSharded: boolean) => void
 }
@@ -62,6 +63,7 @@ export function openRedisKeys(deps: RedisKeysDeps): RedisKeys {
     apps,
     isDamaged: () => store.checked.isDamaged,
     spareBytes: () => store.spareBytes(),
+    isUpgradePending: deps.isUpgradePending,
     startThread: (start, events) =>
       startThreads({ path, trust, countSubscribers, onFault, onStart }, start, events),
     whenRoom,

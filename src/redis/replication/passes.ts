@@ -44,7 +44,7 @@ interface InlineApp {
   /** `writes` and `expired` are added to the app's counters. */
   readonly writes: number
   readonly expired: number
-  /** A field for each key. */
+  /** A field for each qualified key. */
   readonly changedKeys: Bytes
 }
 
@@ -61,6 +61,8 @@ export interface PassInput {
   readonly spareBytes: number
   /** Changes arrive faster than the file takes them. */
   readonly isWriteBehind: boolean
+  /** See `ExecutionLimits`. */
+  readonly isUpgradePending?: boolean | undefined
   readonly longResults: readonly LongResult[] | undefined
 }
 

@@ -356,7 +356,9 @@ export class Sessions {
     const call = this.#sent.get(answer.id)
     if (call === undefined) return
     if (answer.retry.length > 0) {
-      call.requests = call.requests.with(call.replies.length, { command: answer.retry })
+      const at = call.replies.length
+      const database = call.requests[at]?.database
+      call.requests = call.requests.with(at, { command: answer.retry, database })
       return
     }
     call.answers.push(answer)

@@ -69,7 +69,7 @@ export function describeClient(client: Client): string {
     age: secondsSince(client.openedMs),
     idle: secondsSince(client.lastCommandMs),
     flags: flags.filter(Boolean).join('') || 'N',
-    db: 0,
+    db: client.selection.database,
     sub: subscriptions.channel.size,
     psub: subscriptions.pattern.size,
     ssub: subscriptions.shard.size,
@@ -190,13 +190,7 @@ export const clientCommands: LocalCommands = {
     },
   },
   echo: { arity: 2, run: (_, [, message = '']) => message },
-  select: {
-    arity: 2,
-    run(_, [, index = '']) {
-      if (!isInteger(index)) return error('ERR value is not an integer or out of range')
-      return index === '0' ? ok : error('ERR DB index is out of range')
-    },
-  },
+  select: { arity: 2, run: ({ selection }, [, index = '']) => selection.select(index) },
   quit: { arity: -1, flags: ['open', 'subscribed'], run: client => void client.close(ok) },
   reset: {
     arity: 1,
@@ -205,6 +199,7 @@ export const clientCommands: LocalCommands = {
       client.server.logOut(client)
       client.protocol = 2
       client.name = ''
+      client.selection.reset()
       return status('RESET')
     },
   },

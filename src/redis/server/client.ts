@@ -1,4 +1,5 @@
 /** What the commands that a node answers by itself can see and change. */
+
 import * as is from '../../base/shape.ts'
 import type { RedisConfig } from '../../config/redis.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
@@ -10,6 +11,7 @@ import { error, type Reply } from '../reply.ts'
 import type { TimeShare } from '../time-share.ts'
 import type { Args, OnFault, Protocol, Session } from '../types.ts'
 import type { Buffers } from './buffers.ts'
+import type { Selection } from './selection.ts'
 import type { Subscriptions } from './subscriptions.ts'
 import type { Traffic } from './traffic.ts'
 
@@ -41,6 +43,8 @@ export interface ServerContext {
   readonly share: TimeShare
   readonly buffers: Buffers
   readonly port: number
+  /** The cluster is below `databasesSince`. */
+  readonly isUpgradePending: boolean
   session(appId: string): Session
   usedBytes(appId: string): number
   /** As far as this node has applied the log. */
@@ -69,6 +73,7 @@ export interface Client {
   protocol: Protocol
   name: Bytes
   readonly library: { name: Bytes; version: Bytes }
+  readonly selection: Selection
   readonly subscriptions: Subscriptions
   readonly lastCommand: string
   readonly lastCommandMs: number

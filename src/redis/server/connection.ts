@@ -2,6 +2,7 @@
  * One client connection. Commands with keys go to its session in batches, several at a time. Any
  * other command waits for the batches before it, so everything takes effect in order.
  */
+
 import { FndError } from '../../base/errors.ts'
 import type { Receiver, Transport } from '../../http/server/transport.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
@@ -17,11 +18,12 @@ import { type ParseFailure, type ParserLimits, RequestParser } from './parser.ts
 import { Pipeline, sizeOf } from './pipeline.ts'
 import { ReadAhead } from './read-ahead.ts'
 import { refusalOf } from './refusal.ts'
+import { Selection } from './selection.ts'
 import { localCommands, transactionArities } from './server-commands.ts'
 import { Subscriptions } from './subscriptions.ts'
 import {
   fitsSizeLimit,
-  isForLeader,
+  isMixed,
   runMixedTransaction,
   type Transaction,
   WatchedKeys,
@@ -42,6 +44,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
   readonly address: string
   readonly openedMs = performance.now()
   readonly library = { name: '', version: '' }
+  readonly selection: Selection
   subscriptions: Subscriptions
   /** As charged to the app's buffers. */
   inputBytes = 0
@@ -81,6 +84,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
     this.id = id
     this.address = address
     this.#transport = transport
+    this.selection = new Selection(server)
     this.subscriptions = new Subscriptions(server.pubsub, this)
     this.#buffers = server.buffers.of('')
     this.#output = new Output(transport, server.share, this.#buffers, this)
@@ -384,8 +388,8 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
     this.#isBusy = true
   }
 
-  #addToBatch(command: Args, isSilent = false): void {
-    this.#pipeline.add({ command }, sizeOf(command), isSilent)
+  #addToBatch(command: Args): void {
+    this.#pipeline.add({ command, database: this.selection.use() }, sizeOf(command))
   }
 
   #queue(transaction: Transaction, args: Args): void {
@@ -407,10 +411,10 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
     const transaction = this.#transaction
     if (transaction === undefined) {
       if (name === 'watch') {
-        this.#watched.add(args.slice(1))
+        this.#watched.add(this.selection.database, args.slice(1))
         this.#addToBatch(args)
       } else if (name === 'multi') {
-        this.#transaction = { commands: [], bytes: 0, isAborted: false }
+        this.#transaction = { commands: [], bytes: 0, isAborted: !!this.selection.refusal }
         this.reply(ok)
       } else this.reply(error(`ERR ${name.toUpperCase()} without MULTI`))
       return true
@@ -423,10 +427,10 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
 
   #endTransaction({ commands, bytes, isAborted }: Transaction, isExec: boolean): boolean {
     if (!isExec || isAborted) {
-      if (this.#watched.bytes > 0) this.#addToBatch(['unwatch'], true)
+      if (this.#watched.bytes > 0) this.#pipeline.add({ command: ['unwatch'] }, 0, true)
       this.reply(isExec ? error('EXECABORT Transaction discarded because of previous errors.') : ok)
-    } else if (commands.every(isForLeader)) {
-      this.#pipeline.add({ transaction: commands }, bytes)
+    } else if (!isMixed(commands)) {
+      this.#pipeline.add({ transaction: commands, database: this.selection.use() }, bytes)
     } else if (this.#isIdle) this.#await(this.#runMixedTransaction(commands), bytes)
     else return false
     this.#transaction = undefined

@@ -1,5 +1,7 @@
 /** Decides whether a connection, in its present state, may run a command. */
+
 import { checkCommand, commandTable, fitsArity } from '../command-table.ts'
+import { parseDatabase } from '../databases.ts'
 import { error, type Reply } from '../reply.ts'
 import type { Args } from '../types.ts'
 import { arityError, type Client, type LocalCommand } from './client.ts'
@@ -7,6 +9,8 @@ import { transactionArities } from './server-commands.ts'
 
 /** For commands that this node answers, which take each argument in one step. */
 const localArgumentsMax = 100_001
+/** These must work without a database, so that a transaction is discarded as a whole. */
+const transactionFrames = new Set(['multi', 'exec', 'discard'])
 
 export function refusalOf(
   client: Client,
@@ -26,8 +30,21 @@ export function refusalOf(
   if (client.queuedCount >= 0 && local?.flags?.includes('no-multi')) {
     return error('ERR Command not allowed inside a transaction')
   }
-  if (client.protocol === 3 || client.subscriptions.size === 0) return undefined
+  if (client.protocol === 3 || client.subscriptions.size === 0) {
+    return databaseRefusalOf(client, name, local !== undefined, args)
+  }
   if (local?.flags?.includes('subscribed')) return undefined
   const allowed = '(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET'
   return error(`ERR Can't execute '${name}': only ${allowed} are allowed in this context`)
+}
+
+function databaseRefusalOf(client: Client, name: string, isLocal: boolean, args: Args) {
+  const { selection } = client
+  if (!isLocal) {
+    const { refusal } = selection
+    return refusal === undefined || transactionFrames.has(name) ? undefined : refusal
+  }
+  // A leader of 0.9.0 would refuse only the `SELECT`, and run the rest in database 0.
+  const isQueuedSelect = name === 'select' && client.queuedCount >= 0
+  return isQueuedSelect ? selection.refusalFor(parseDatabase(args[1] ?? '')) : undefined
 }

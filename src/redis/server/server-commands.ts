@@ -1,6 +1,8 @@
 /** The commands that describe the server, and the table of all that a node answers by itself. */
+
 import { version } from '../../base/version.ts'
 import { type CommandInfo, commandTable } from '../command-table.ts'
+import { databaseCount } from '../databases.ts'
 import { matchesGlob } from '../glob.ts'
 import {
   formatInfo,
@@ -80,7 +82,7 @@ function getConfig({ server: { config } }: Client, patterns: Args): Reply {
   const settings: InfoFields = {
     appendfsync: 'always',
     appendonly: 'yes',
-    databases: 1,
+    databases: databaseCount,
     maxclients: config.connections,
     maxmemory: config.appBytes,
     'maxmemory-policy': 'noeviction',

@@ -11,7 +11,7 @@ import type { RedisConfig } from '../../config/redis.ts'
 import type { Transport } from '../../http/server/transport.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Totals } from '../data/totals.ts'
-import { type InfoSections, parseInfo } from '../info.ts'
+import { type InfoSections, keyCountsIn, parseInfo } from '../info.ts'
 import type { PubSub } from '../pubsub/pubsub.ts'
 import { error, type Reply } from '../reply.ts'
 import type { TimeShare, Work } from '../time-share.ts'
@@ -50,6 +50,7 @@ export interface RedisServerDeps {
   readonly keys: Pick<ServerContext, 'session' | 'usedBytes' | 'totals'>
   /** Applies the changes that other nodes have acknowledged, if it can. Never rejects. */
   readonly catchUp: () => Promise<void>
+  readonly isUpgradePending: () => boolean
   readonly onEvicted: BuffersDeps['onEvicted']
   readonly onFault: OnFault
 }
@@ -83,6 +84,10 @@ export class RedisServer implements ServerContext {
     this.share = deps.share
     this.buffers = new Buffers({ ...deps, limits: deps.config })
     this.onFault = deps.onFault
+  }
+
+  get isUpgradePending(): boolean {
+    return this.#deps.isUpgradePending()
   }
 
   /** Sets the password of each app, and closes the connections that used any other. */
@@ -146,10 +151,15 @@ export class RedisServer implements ServerContext {
     return this.#deps.keys.totals(appId)
   }
 
-  /** Undefined if there is no leader. */
+  /** The keys of all databases. Undefined if there is no leader. */
   async countKeys(appId: string): Promise<number | undefined> {
     const info = await this.leaderInfo(appId)
-    return info && Number(/keys=(\d+)/.exec(String(info.Keyspace?.db0))?.[1] ?? 0)
+    return (
+      info &&
+      keyCountsIn(info)
+        .values()
+        .reduce((sum, count) => sum + count, 0)
+    )
   }
 
   async leaderInfo(appId: string, timeoutMs?: number): Promise<InfoSections | undefined> {

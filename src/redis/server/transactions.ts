@@ -1,7 +1,8 @@
 /** A connection's part of transactions: queued commands, watched keys, and `INFO` among them. */
 
 import type { Bytes } from '../../store/redis/codec.ts'
-import { commandTable } from '../command-table.ts'
+import { commandTable, nameOf } from '../command-table.ts'
+import { qualifiedKey } from '../databases.ts'
 import { encodeReply } from '../reply.ts'
 import { isRestore, requestBytesMax, restoreBytesMax } from '../sizes.ts'
 import type { Args, Session } from '../types.ts'
@@ -34,8 +35,9 @@ export class WatchedKeys {
   bytes = 0
   readonly #keys = new Set<Bytes>()
 
-  add(keys: Args): void {
-    for (const key of keys.slice(0, watchedKeysMax)) {
+  add(database: number, keys: Args): void {
+    for (const name of keys.slice(0, watchedKeysMax)) {
+      const key = qualifiedKey(database, name)
       if (!this.#keys.has(key)) this.bytes += key.length + watchOverhead
       this.#keys.add(key)
     }
@@ -47,14 +49,19 @@ export class WatchedKeys {
   }
 }
 
-export function isForLeader([name = '']: Args): boolean {
+/** Whether the connection must do something once the transaction has run. */
+export function isMixed(commands: readonly Args[]): boolean {
+  return commands.some(args => !isForLeader(args) || nameOf(args) === 'select')
+}
+
+function isForLeader([name = '']: Args): boolean {
   // The leader's `INFO` has only the figures about keys.
   return commandTable.has(name.toLowerCase()) && name.toLowerCase() !== 'info'
 }
 
 /**
  * Returns the encoded reply. The leader echoes a marker in place of a command such as `INFO`, which
- * then runs here. `hold` is told of each further part of the reply.
+ * then runs here. `SELECT` runs on both sides. `hold` is told of each further part of the reply.
  */
 export async function runMixedTransaction(
   client: Client,
@@ -64,19 +71,23 @@ export async function runMixedTransaction(
 ): Promise<Bytes> {
   const marker = crypto.randomUUID()
   const transaction = commands.map(args => (isForLeader(args) ? args : ['echo', marker]))
-  const local = commands.filter(args => !isForLeader(args))
-  const [reply = ''] = await session.execute([{ transaction }], client.protocol)
+  const database = client.selection.use()
+  const [reply = ''] = await session.execute([{ transaction, database }], client.protocol)
   hold(reply.length)
-  let [text = '', ...rest] = reply.split(encodeReply(marker, 2))
-  for (const [at, part] of rest.entries()) {
-    const args = local[at] ?? []
+  // A transaction that was aborted has not selected a database either.
+  if (!/^\*\d/.test(reply)) return reply
+  const parts = reply.split(encodeReply(marker, 2)).values()
+  let text = parts.next().value ?? ''
+  for (const args of commands) {
+    if (nameOf(args) === 'select') client.selection.select(args[1] ?? '')
+    if (isForLeader(args)) continue
     const command = localCommands.get(args[0]?.toLowerCase() ?? '')
     const run = () => (client.isClosed ? undefined : command?.run(client, args))
     const own = await client.server.share.call(client.appId, run)
     if (client.isClosed) break
     const encoded = encodeReply(own ?? null, client.protocol)
     hold(encoded.length)
-    text += encoded + part
+    text += encoded + parts.next().value
   }
   return text
 }

@@ -60,7 +60,7 @@ describe('expiry', () => {
     redis.nowMs += 1
     redis.changed = []
     expect(redis.run('scan 0')).toEqual(['0', []])
-    expireIfDue(redis, 'k')
+    expireIfDue(redis, 0, 'k')
     expect(redis.changed).toEqual(['k'])
     expect(redis.run('dbsize')).toBe(0)
   })

@@ -91,7 +91,7 @@ const sharedEngines = new ScriptEngines()
 
 /** Whether any key has hidden ranges, given rows whose keys may begin with an app's number. */
 export function hasHiddenRows(rows: ReadonlyMap<Bytes, unknown>): boolean {
-  return rows.keys().some(key => /^.?d\0{3}.h/s.test(key))
+  return rows.keys().some(key => /^.?(d|e.)\0{3}.h/s.test(key))
 }
 
 export class MemoryRedis implements ExecutionContext {
@@ -101,6 +101,8 @@ export class MemoryRedis implements ExecutionContext {
   readonly counters = { id: '', hits: 0, misses: 0, expired: 0, writes: 0 }
   work = entryWork
   nowMs = 1_700_000_000_000
+  /** The database of requests that name none. */
+  database = 0
   changed: Bytes[] = []
   published: Bytes[] = []
 
@@ -111,7 +113,7 @@ export class MemoryRedis implements ExecutionContext {
 
   usedBytes = () => this.rows.bytes
   random = Math.random
-  keyChanged = (key: Bytes) => void this.changed.push(key)
+  keyChanged = (_database: number, key: Bytes) => void this.changed.push(key)
   allKeysChanged = () => void this.changed.push('*')
   publish = (channel: Bytes, message: Bytes) => this.published.push(`${channel} ${message}`) * 0
 
@@ -133,7 +135,7 @@ export class MemoryRedis implements ExecutionContext {
   }
 
   execute(request: Request, protocol: Protocol = 2): Outcome {
-    return execute(this, request, protocol, sharedEngines)
+    return execute(this, { database: this.database, ...request }, protocol, sharedEngines)
   }
 
   send(request: Request, protocol: Protocol = 2): Value {

@@ -40,6 +40,7 @@ async function openNode(dataDir: string, apps = new Map([['a', '1']])) {
   const faults: unknown[] = []
   const hooks = { onCount: () => {} }
   const keys = openRedisKeys({
+    isUpgradePending: () => false,
     store: { ...store, spareBytes: () => (disk.hasRoom ? 2 ** 30 : -1) },
     peers: { channels: {} as Channels },
     runTask: (_appId, task) => task(),

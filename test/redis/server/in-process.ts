@@ -90,6 +90,7 @@ export async function openService(limits: Partial<RedisConfig> = {}, monotonicMs
   const apps = new Map(['a', 'b', 'c'].map(name => [name, name]))
   const faults: { cause: unknown; operation: string; appId: string | undefined }[] = []
   const evicted: string[] = []
+  const cluster = { isUpgradePending: false }
   const { server, pubsub, keys } = openRedis({
     config: {
       ...{ listen: undefined, appBytes: 64 * mib, valueBytes: mib, connections: 1000 },
@@ -100,6 +101,7 @@ export async function openService(limits: Partial<RedisConfig> = {}, monotonicMs
     store,
     peers: { channels: {} as Channels, states: () => [], call: () => Promise.reject() },
     apps: () => apps,
+    isUpgradePending: () => cluster.isUpgradePending,
     catchUp: async () => {},
     onEvicted: appId => evicted.push(appId),
     onFault: (cause, operation, appId) => faults.push({ cause, operation, appId }),
@@ -118,5 +120,14 @@ export async function openService(limits: Partial<RedisConfig> = {}, monotonicMs
   const connectMany = (appId: string, count: number) =>
     Promise.all(Array.from({ length: count }, () => connect(appId)))
   const dispose = () => cleanup.disposeAsync()
-  return { server, pubsub, faults, evicted, connect, connectMany, [Symbol.asyncDispose]: dispose }
+  return {
+    cluster,
+    server,
+    pubsub,
+    faults,
+    evicted,
+    connect,
+    connectMany,
+    [Symbol.asyncDispose]: dispose,
+  }
 }

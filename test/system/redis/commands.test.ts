@@ -32,6 +32,7 @@ const words: Record<string, (dice: Dice) => string> = {
   W: dice => dice.pick(['i', 'u']) + dice.pick([1, 5, 8, 16, 33, 63, 64]),
   E: dice => `${dice.below(1e9)}\xff`.repeat(3).slice(dice.below(25)),
   G: dice => dice.pick(['g', 'g', 'h', long]),
+  D: dice => dice.pick(['0', '0', '1', '1', '15', '15', '16', '-1', '4294967296']),
   C: dice => dice.pick(['p', 'q', long]),
 }
 
@@ -47,7 +48,7 @@ function expand(dice: Dice, part: string): string[] {
 }
 
 const anyKey = `del|unlink|exists|touch K K?; type K; rename|renamenx K K; copy K K replace?;
-  dbsize; keys P; persist K; pexpireat K A nx|xx|gt|lt?`
+  dbsize; keys P; persist K; pexpireat K A nx|xx|gt|lt?; move K D; copy K K db D replace?; swapdb D D`
 
 const families: Record<string, string> = {
   strings: `set K V|B nx|xx? get? ex,T|px,T|pxat,9100000000000|keepttl?;
@@ -55,7 +56,7 @@ const families: Record<string, string> = {
     getex K persist|ex,T|pxat,A?; setnx|getset|append K V; setex|psetex K T V; mget K K K;
     mset|msetnx K,V K,V?; incrby|decrby K B|I; getrange|substr K I I; setrange K N V;
     ttl|pttl|expiretime|pexpiretime K; expire|pexpire K T|-1 nx|xx?; set f F; incrbyfloat f F;
-    mset s M t M; lcs s t len|idx? minmatchlen,N? withmatchlen?; lpush K V; flushdb sync?`,
+    mset s M t M; lcs s t len|idx? minmatchlen,N? withmatchlen?; lpush K V; flushdb|flushdb|flushall sync?`,
   bitmaps: `setbit K O 0|1|1; getbit K O; set|append K V; setrange K N|1020|5000 V; get|strlen K;
     getrange K I|1000 I|O; bitcount K; bitcount K I|O I|O bit|byte?; bitpos K 0|1 I?;
     bitpos K 0|1 I|O I|O bit|byte?; bitop and|or|xor|not K K K?; bitfield_ro K get,W,O set,W,O,1?;
@@ -146,10 +147,15 @@ async function compare(name: string, removedMembers: number): Promise<number> {
     redis.work = { ...redis.work, removedMembers }
     await peer.send([['flushall'], ['hello', String(protocol)]])
     const commands = dice.times(1500, () => generate(dice, families[name] ?? ''))
+    const databases = dice.times(commands.length / 50, () => dice.pick([0, 1, 15]))
+    const databaseAt = (index: number) => databases[Math.floor(index / 50)] as number
     // Within a transaction, blocking commands answer at once.
-    const replies = await peer.send(commands.flatMap(args => [['multi'], args, ['exec']]))
+    const replies = await peer.send(
+      commands.flatMap((args, at) => [['select', `${databaseAt(at)}`], ['multi'], args, ['exec']]),
+    )
     commands.forEach((args, index) => {
-      const [queued, executed] = [replies[3 * index + 1], replies[3 * index + 2]]
+      const [queued, executed] = [replies[4 * index + 2], replies[4 * index + 3]]
+      redis.database = databaseAt(index)
       const theirs = (Array.isArray(executed) ? executed[0] : queued) as Value
       const ours = (redis.send({ transaction: [args] }, protocol) as [Value])[0]
       const command = `round ${round}, command ${index}: ${brief(args)}`
@@ -159,7 +165,8 @@ async function compare(name: string, removedMembers: number): Promise<number> {
       withHiddenRows++
       if (dice.below(10) === 0) sweep(redis, 1 + dice.below(40))
     })
-    redis.run('del', ...(redis.run('keys *') as string[]), 'none')
+    await peer.send([['select', '0']])
+    for (redis.database of [0, 1, 15]) redis.run('del', ...(redis.run('keys *') as string[]), 'x')
     redis.sweepAll()
     expect([...redis.rows.values.keys()]).toEqual(['n'])
   }

@@ -1,9 +1,11 @@
 /** The command line moves keys from `redis-server` into an app, and back. */
+
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
 import { readdirSync } from 'node:fs'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
 import { freePort } from '../../launcher.ts'
+import { TestClient } from '../../redis/server/client.ts'
 import { localhostFiles } from '../../tls/localhost.ts'
 import { Peer } from './peer.ts'
 
@@ -24,7 +26,7 @@ beforeAll(async () => {
     'acl setuser mover on >p/w ~* +@read +info +time',
   )
   source = `rediss://mover:p%2Fw@localhost:${port} --source-ca ${ca}`
-  for (const app of ['shop', 'partial', 'route']) {
+  for (const app of ['shop', 'partial', 'route', 'all', 'one', 'again']) {
     await fnd.api('PUT', `/fnd/v1/apps/${await fnd.appId(app)}/redis`)
   }
 })
@@ -105,12 +107,64 @@ test('an import names what it does not copy', async () => {
   expect(await user.fails(command.replace(/ --source-ca.*/, ''))).toMatch(/^3 .*--source-ca/s)
 })
 
+test('each database keeps its number in an import, an export and a restore', async () => {
+  using user = new Workspace(fnd)
+  const inEach = async () => {
+    const found = []
+    for (const database of [0, 1, 15]) {
+      await run(`select ${database}`)
+      found.push(await evaluate(describeKeys))
+    }
+    await run('select 0')
+    return found
+  }
+  await run('flushall', 'set same zero', 'select 15', 'set same last', 'select 1', 'set same one')
+  await evaluate(fill)
+  const expected = await inEach()
+
+  expect(await user.fails(`redis import all ${source}`)).toMatch(/refused database 1.*\+select/s)
+  await run('acl setuser mover +select')
+  expect(await user.json(`redis import all ${source}`)).toMatchObject({ copied: 15 })
+  expect(await user.json('redis info all')).toMatchObject({ keys: 15 })
+  expect(await user.fails(`redis import all ${source} --match same`)).toContain(
+    '3 keys of the source, such as "same", "same" in database 1, "same" in database 15',
+  )
+  await user.ok('backup all.backup')
+  expect(await user.ok('restore all.backup --app all --as copy')).toContain('15 Redis keys')
+  await user.ok('redis export copy first')
+  expect(await user.json('redis import again first')).toMatchObject({ copied: 15 })
+  await user.ok('redis export again second')
+
+  await user.ok(`redis import one ${source.replace(' ', '/15 ')}`)
+  using one = await TestClient.open((await user.ok('redis url one')).trim())
+  expect(await one.pipeline('GET same', 'INFO keyspace')).toEqual([
+    'last',
+    '# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\n',
+  ])
+
+  await run('flushall')
+  const stdin = Bun.file(`${user.dir}/second`)
+  const load = Bun.spawn(['redis-cli', '-s', peer.path, '--pipe'], { stdin, stderr: 'ignore' })
+  expect(await load.stdout.text()).toContain('errors: 0,')
+  expect(await inEach()).toEqual(expected)
+  await user.ok('redis flush all --yes')
+  expect(await user.json('redis info all')).toMatchObject({ keys: 0 })
+})
+
 test('the route runs nothing of a body that has a bad command', async () => {
   const url = `${fnd.url}/fnd/v1/apps/${await fnd.appId('route')}/redis/commands`
   const headers = { authorization: `Bearer ${fnd.token}` }
   const post = (body: string) => fetch(url, { method: 'POST', headers, body })
-  for (const bad of ['BLPOP k 0\r\n', 'WATCH k\r\n', '*2\r\n$3\r\nGET\r\n', '*x\r\n']) {
+  for (const bad of [
+    'SELECT 16\r\n',
+    'BLPOP k 0\r\n',
+    'WATCH k\r\n',
+    '*2\r\n$3\r\nGET\r\n',
+    '*x\r\n',
+  ]) {
     expect((await post(`INCR count\r\n${bad}`)).status).toBe(400)
   }
   expect(await (await post('INCR count\r\n')).text()).toBe(':1\r\n')
+  expect(await (await post('SELECT 2\r\nINCR count\r\n')).text()).toBe('+OK\r\n:1\r\n')
+  expect(await (await post('INCR count\r\n')).text()).toBe(':2\r\n')
 })

@@ -17,23 +17,26 @@ export class Peer {
   private readonly dir = mkdtempSync(join(tmpdir(), 'fnd-redis-'))
   readonly path = join(this.dir, 'socket')
   private readonly server = Bun.spawn(
-    ['redis-server', '--port', '0', '--unixsocket', this.path, '--save', '', '--databases', '1'],
+    ['redis-server', '--port', '0', '--unixsocket', this.path, '--save', ''],
     { cwd: this.dir, stdout: 'ignore' },
   )
   private socket: Socket | undefined
 
   async start(): Promise<void> {
+    this.socket = await this.connect()
+  }
+
+  /** Opens a further connection, which ends with the server. */
+  async connect(): Promise<Socket> {
     const tryConnect = () =>
       new Promise<Socket | undefined>(resolve => {
         const socket = connect(this.path, () => resolve(socket))
         socket.on('error', () => resolve(undefined))
       })
-    this.socket = await until(tryConnect, 'redis-server listens')
-    this.socket.setEncoding('latin1')
+    return (await until(tryConnect, 'redis-server listens')).setEncoding('latin1')
   }
 
-  send(commands: readonly Args[]): Promise<Value[]> {
-    const socket = this.socket as Socket
+  send(commands: readonly Args[], socket = this.socket as Socket): Promise<Value[]> {
     const bulks = (args: Args) => args.map(arg => `$${arg.length}\r\n${arg}\r\n`).join('')
     socket.write(commands.map(args => `*${args.length}\r\n${bulks(args)}`).join(''), 'latin1')
     return new Promise((resolve, reject) => {

@@ -11,14 +11,15 @@ export function addRedisCopy(redis: CliCommand): void {
     .argument('<app>', 'app name')
     .argument(
       '<source>',
-      'redis://user:password@host:port/database, rediss:// for TLS, a file of fnd redis export, or - to read either from standard input',
+      'redis://user:password@host:port, rediss:// for TLS, a file of fnd redis export, or - to read either from standard input',
     )
     .option(...matchOption)
     .option('--replace', 'overwrite keys that the app already has')
     .option('--keep-existing', 'leave keys that the app already has')
     .option('--source-ca <file>', "the CA of the source's certificate")
     .option('--source-insecure', "do not verify the source's certificate")
-    .example('fnd redis import shop redis://localhost:6379/1', 'all keys of database 1')
+    .example('fnd redis import shop redis://localhost:6379', 'every database, under its number')
+    .example('fnd redis import shop redis://localhost:6379/1', 'database 1, into database 0')
     .example('fnd redis import shop shop.resp', 'a file of fnd redis export')
     .example("fnd redis import shop - --match 'bull:*' < url", "only BullMQ's queues")
     .run(async (session, app: string, source: string, flags: ImportFlags) =>

@@ -4,7 +4,7 @@ import { unescape as decodePercents } from 'node:querystring'
 import { connect as connectWithTls } from 'node:tls'
 import { CliError } from '../../../base/cli-error.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
-import { ErrorReply, encodeCommand, ReplyReader, type Send } from './resp.ts'
+import { ErrorReply, encodeCommand, type OpenDatabase, ReplyReader, type Send } from './resp.ts'
 
 export interface RedisUrl {
   readonly host: string
@@ -12,7 +12,8 @@ export interface RedisUrl {
   readonly hasTls: boolean
   readonly user: Bytes
   readonly password: Bytes
-  readonly database: number
+  /** Undefined if the URL names none. */
+  readonly database: number | undefined
 }
 
 export interface Trust {
@@ -42,7 +43,7 @@ export function parseRedisUrl(text: string): RedisUrl {
     // As for redis-cli, a single word before the @ is the password.
     user: url.password === '' ? '' : utf8Bytes(decodePercents(url.username)),
     password: utf8Bytes(decodePercents(url.password || url.username)),
-    database: Number(path[1]),
+    database: path[1] ? Number(path[1]) : undefined,
   }
 }
 
@@ -58,6 +59,7 @@ export class RedisConnection implements Disposable {
   readonly #chunks: AsyncIterator<Buffer>
   #failure: Error | undefined
   #hasReplied = false
+  #database = 0
 
   constructor(url: RedisUrl, trust: Trust) {
     const { host, port } = url
@@ -74,7 +76,8 @@ export class RedisConnection implements Disposable {
 
   /** Authenticates, and selects the database. */
   async logIn(): Promise<void> {
-    const { user, password, database } = this.#url
+    const { user, password, database = 0 } = this.#url
+    this.#database = database
     const replies = await this.send([
       ...(password === '' ? [] : [user === '' ? ['AUTH', password] : ['AUTH', user, password]]),
       ...(database === 0 ? [] : [['SELECT', String(database)]]),
@@ -93,6 +96,25 @@ export class RedisConnection implements Disposable {
     this.#socket.write(commands.map(encodeCommand).join(''), 'latin1')
     while (reader.replies.length < commands.length) reader.feed(await this.#receive())
     return reader.replies
+  }
+
+  readonly open: OpenDatabase = async database => {
+    await this.#select(database)
+    return async commands => {
+      await this.#select(database)
+      return this.send(commands)
+    }
+  }
+
+  async #select(database: number): Promise<void> {
+    if (database === this.#database) return
+    const [reply] = await this.send([['SELECT', String(database)]])
+    if (reply instanceof ErrorReply) {
+      throw new CliError('failed', `the source refused database ${database}: ${reply.message}`, {
+        hint: 'give its user +select, or end the URL with /0 to import only that database',
+      })
+    }
+    this.#database = database
   }
 
   async #receive(): Promise<Buffer> {

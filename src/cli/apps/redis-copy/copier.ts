@@ -33,6 +33,10 @@ export interface Counts {
   failed: number
 }
 
+export function noCounts(): Counts {
+  return { copied: 0, replaced: 0, kept: 0, vanished: 0, failed: 0 }
+}
+
 const attemptsMax = 3
 export const temporaryPrefix = 'fnd-copy:'
 export const batchBytes = 192 * 1024
@@ -74,12 +78,13 @@ export function failIfFull(replies: readonly Reply[]): void {
 }
 
 export class Copier {
-  readonly counts: Counts = { copied: 0, replaced: 0, kept: 0, vanished: 0, failed: 0 }
+  readonly counts: Counts
   readonly #options: CopyOptions
   /** The keys of the current page that the target had. */
   #existing = new Set<Bytes>()
 
-  constructor(options: CopyOptions) {
+  constructor(options: CopyOptions, counts = noCounts()) {
+    this.counts = counts
     this.#options = options
   }
 

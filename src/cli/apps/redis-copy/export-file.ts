@@ -1,10 +1,13 @@
 /**
  * Reads a file of `fnd redis export`. A small key is one `RESTORE`. A large one is a run of
  * commands on a temporary key, which ends in an `EVAL` that renames it, or in an `UNLINK` if the
- * export had to read the key again. Any other command is refused, so a file cannot delete keys.
+ * export had to read the key again. `SELECT` begins the keys of another database. Any other command
+ * is refused, so a file cannot delete keys.
  */
+
 import { createReadStream } from 'node:fs'
 import { CliError } from '../../../base/cli-error.ts'
+import { parseDatabase } from '../../../redis/databases.ts'
 import { RequestParser } from '../../../redis/server/parser.ts'
 import type { Args } from '../../../redis/types.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
@@ -42,21 +45,26 @@ const partCommands = new Set(
 )
 
 /** Throws `CliError` where the file is not a whole export. */
-export async function* readExport(path: string): AsyncGenerator<ExportRecord> {
+export async function* readExport(path: string): AsyncGenerator<[ExportRecord, database: number]> {
   /** The temporary key whose run has not ended. */
   let building: Bytes | undefined
   let unfinished = 0
+  let database = 0
   for await (const command of readCommands(path)) {
     const [name, text] = command
     if (name === 'ECHO' && (text === marks.start || text === marks.end)) {
       unfinished += text === marks.start ? 1 : -1
       continue
     }
+    if (name === 'SELECT' && building === undefined) {
+      database = databaseOf(command)
+      continue
+    }
     const record = recordOf(command) ?? refuse('it has a command that no export has')
     const copy = record.kind === 'small' ? undefined : record.copy
     if (building !== undefined && building !== copy) refuse('a large key is incomplete')
     building = record.kind === 'part' ? copy : undefined
-    yield record
+    yield [record, database]
   }
   if (building !== undefined) refuse('it ends within a key')
   if (unfinished !== 0) refuse('it has been cut off')
@@ -70,6 +78,11 @@ async function* readCommands(path: string): AsyncGenerator<Args> {
       yield 'failure' in command ? refuse('it does not consist of Redis commands') : command
   }
   if (!parser.isBetweenRequests) refuse('it ends within a command')
+}
+
+function databaseOf([, index = '']: Args): number {
+  const database = parseDatabase(index)
+  return typeof database === 'number' ? database : refuse('it selects a database that fnd lacks')
 }
 
 function recordOf(command: Args): ExportRecord | undefined {

@@ -1,4 +1,5 @@
 /** `fnd redis export`. It writes commands and no RDB file, which a hosted Redis could not load. */
+
 import { statSync } from 'node:fs'
 import { open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -6,13 +7,14 @@ import { CliError } from '../../../base/cli-error.ts'
 import { fsyncDirSync } from '../../../base/files/fsync.ts'
 import { countOf } from '../../../base/format.ts'
 import { shellQuote } from '../../../base/text.ts'
+import type { Args } from '../../../redis/types.ts'
 import type { Session } from '../../session.ts'
 import { openAppKeys } from './app-keys.ts'
 import { utf8Bytes } from './connection.ts'
 import type { Counts } from './copier.ts'
 import { marks } from './export-file.ts'
-import { describeCounts, quoteKey, runCopy, warnOfChanges } from './reporting.ts'
-import { encodeCommand } from './resp.ts'
+import { describeCounts, planCopies, runCopy, warnOfChanges } from './reporting.ts'
+import { encodeCommand, type OpenDatabase } from './resp.ts'
 import { Source } from './source.ts'
 
 export interface ExportFlags {
@@ -60,31 +62,43 @@ async function saveFile<T>(path: string, fill: (write: Write) => Promise<T>): Pr
   }
 }
 
-async function writeExport(session: Session, source: Source, write: Write): Promise<Counts> {
-  await write(Buffer.from(encodeCommand(['ECHO', marks.start])))
-  const counts = await writeKeys(session, source, write)
-  await write(Buffer.from(encodeCommand(['ECHO', marks.end])))
-  return counts
-}
-
-function writeKeys(session: Session, source: Source, write: Write): Promise<Counts> {
+/** Databases of a file. It has a `SELECT` only where the database changes. */
+function openFile(write: Write): OpenDatabase {
   /** After a write that failed in part, nothing may follow. */
   let written = Promise.resolve()
-  return runCopy(session, {
+  let selected = 0
+  return async database => async commands => {
+    if (commands.length === 0) return []
+    const select: Args[] = database === selected ? [] : [['SELECT', String(database)]]
+    selected = database
+    const text = [...select, ...commands].map(encodeCommand).join('')
+    written = written.then(() => write(Buffer.from(text, 'latin1')))
+    await written
+    return []
+  }
+}
+
+async function writeExport(
+  session: Session,
+  source: Source,
+  from: OpenDatabase,
+  write: Write,
+): Promise<Counts> {
+  const to = openFile(write)
+  const copies = await planCopies(source, { from, to })
+  // The file ends in database 0, where another export that is appended to it must begin.
+  const frame = await to(0)
+  await frame([['ECHO', marks.start]])
+  const counts = await runCopy(session, {
     verb: 'exported',
-    source,
-    async target(commands) {
-      written = written.then(() =>
-        write(Buffer.from(commands.map(encodeCommand).join(''), 'latin1')),
-      )
-      await written
-      return []
-    },
+    copies,
     existing: 'refuse',
     onFailure(key, reason) {
-      throw new CliError('failed', `cannot export ${quoteKey(key)}: ${reason}`)
+      throw new CliError('failed', `cannot export ${key}: ${reason}`)
     },
   })
+  await frame([['ECHO', marks.end]])
+  return counts
 }
 
 export async function exportKeys(
@@ -95,9 +109,9 @@ export async function exportKeys(
 ): Promise<void> {
   const { terminal } = session
   checkDestination(session, path, flags)
-  const send = await openAppKeys(session.client, app)
-  const source = await Source.ofApp(send, utf8Bytes(flags.match ?? '*'))
-  const fill = (write: Write) => writeExport(session, source, write)
+  const from = await openAppKeys(session.client, app)
+  const source = await Source.ofApp(await from(0), utf8Bytes(flags.match ?? '*'))
+  const fill = (write: Write) => writeExport(session, source, from, write)
   const counts = await (path === '-' ? fill(bytes => terminal.write(bytes)) : saveFile(path, fill))
   const hasChanged = await source.hasChanged()
   warnOfChanges(session, app, hasChanged)

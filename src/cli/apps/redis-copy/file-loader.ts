@@ -10,31 +10,50 @@ import {
   findExisting,
   renameScript,
 } from './copier.ts'
-import { type RenameRecord, readExport, type SmallRecord } from './export-file.ts'
+import {
+  type ExportRecord,
+  type RenameRecord,
+  readExport,
+  type SmallRecord,
+} from './export-file.ts'
 import { ErrorReply, type Reply } from './resp.ts'
 import { sizeOf } from './source.ts'
 
 const pageKeys = 1000
 
-/** The keys of a file that match a pattern. */
+/** The keys of one database in a file that match a pattern. */
 export class FileSource {
-  readonly path: string
+  readonly database: number
   /** By their temporary name, because the file names such a key only after its content. */
   readonly largeKeys = new Map<Bytes, RenameRecord>()
+  readonly #path: string
   readonly #pattern: Bytes
 
-  private constructor(path: string, pattern: Bytes) {
-    this.path = path
+  private constructor(path: string, database: number, pattern: Bytes) {
+    this.#path = path
+    this.database = database
     this.#pattern = pattern
   }
 
-  /** Reads the whole file, so that nothing is imported from one that is malformed. */
-  static async open(path: string, pattern: Bytes): Promise<FileSource> {
-    const source = new FileSource(path, pattern)
-    for await (const record of readExport(path))
-      if (record.kind === 'rename' && source.matches(record.key))
-        source.largeKeys.set(record.copy, record)
-    return source
+  /**
+   * Returns a source for each database with matching keys. It reads the whole file, so that nothing
+   * is imported from one that is malformed.
+   */
+  static async open(path: string, pattern: Bytes): Promise<FileSource[]> {
+    const sources = new Map<number, FileSource>()
+    for await (const [record, database] of readExport(path)) {
+      const source = sources.get(database) ?? new FileSource(path, database, pattern)
+      if (!('key' in record) || !source.matches(record.key)) continue
+      sources.set(database, source)
+      if (record.kind === 'rename') source.largeKeys.set(record.copy, record)
+    }
+    return [...sources.values()]
+  }
+
+  async *records(): AsyncGenerator<ExportRecord> {
+    for await (const [record, database] of readExport(this.#path)) {
+      if (database === this.database) yield record
+    }
   }
 
   matches(key: Bytes): boolean {
@@ -43,7 +62,7 @@ export class FileSource {
 
   async *keyPages(): AsyncGenerator<Bytes[]> {
     const page: Bytes[] = []
-    for await (const record of readExport(this.path)) {
+    for await (const record of this.records()) {
       if ('key' in record && this.matches(record.key) && !hasExpired(record)) page.push(record.key)
       if (page.length === pageKeys) yield page.splice(0)
     }
@@ -60,21 +79,22 @@ interface Build {
 }
 
 export class FileLoader {
-  readonly counts: Counts = { copied: 0, replaced: 0, kept: 0, vanished: 0, failed: 0 }
+  readonly counts: Counts
   readonly #source: FileSource
   readonly #options: Omit<CopyOptions, 'source'>
   readonly #small: SmallRecord[] = []
   #smallBytes = 0
   #build: Build | undefined
 
-  constructor(source: FileSource, options: Omit<CopyOptions, 'source'>) {
+  constructor(source: FileSource, options: Omit<CopyOptions, 'source'>, counts: Counts) {
+    this.counts = counts
     this.#source = source
     this.#options = options
   }
 
   async run(): Promise<void> {
     try {
-      for await (const record of readExport(this.#source.path)) {
+      for await (const record of this.#source.records()) {
         if (record.kind === 'small') await this.#addSmall(record)
         else if (record.kind === 'part') await this.#addPart(record.copy, record.command)
         else if (this.#build !== undefined) await this.#finish(this.#build)

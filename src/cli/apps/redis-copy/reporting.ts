@@ -3,20 +3,21 @@ import { CliError } from '../../../base/cli-error.ts'
 import { countOf } from '../../../base/format.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import type { Session } from '../../session.ts'
-import { Copier, type CopyOptions, type Counts } from './copier.ts'
+import { Copier, type CopyOptions, type Counts, noCounts } from './copier.ts'
 import { FileLoader, FileSource } from './file-loader.ts'
-import { ErrorReply } from './resp.ts'
+import { ErrorReply, type OpenDatabase, type Send } from './resp.ts'
 import type { Source } from './source.ts'
 
 const signals = ['SIGHUP', 'SIGINT', 'SIGTERM'] as const
 const shownKeyBytes = 200
 
-/** Quotes a name as redis-cli reads it. */
-export function quoteKey(key: Bytes): string {
+/** Quotes a name as redis-cli reads it, and adds its database unless that is 0. */
+export function quoteKey(key: Bytes, database: number): string {
   const escaped = key
     .slice(0, shownKeyBytes)
     .replace(/[^ -~]|["\\]/g, byte => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`)
-  return `"${escaped}"${key.length > shownKeyBytes ? '...' : ''}`
+  const quoted = `"${escaped}"${key.length > shownKeyBytes ? '...' : ''}`
+  return database === 0 ? quoted : `${quoted} in database ${database}`
 }
 
 export function describeCounts({ replaced, kept, vanished }: Counts): string[] {
@@ -45,8 +46,32 @@ export function rethrowForUser(cause: unknown): never {
   throw new CliError('failed', `Redis refused a command: ${cause.message}`, { cause })
 }
 
-export interface CopyRun extends Omit<CopyOptions, 'source' | 'signal' | 'onProgress'> {
+/** The copy of one database. */
+export interface DatabaseCopy {
+  /** The number in the target. */
+  readonly database: number
   readonly source: Source | FileSource
+  readonly target: Send
+}
+
+/** Selects every database on both sides, so that a refusal comes before the first key is copied. */
+export async function planCopies(
+  source: Source,
+  sides: { readonly from: OpenDatabase; readonly to: OpenDatabase },
+  databases = source.databases,
+): Promise<DatabaseCopy[]> {
+  const copies: DatabaseCopy[] = []
+  for (const database of databases) {
+    const send = await sides.from(database)
+    copies.push({ database, source: source.through(send), target: await sides.to(database) })
+  }
+  return copies
+}
+
+export interface CopyRun extends Pick<CopyOptions, 'existing'> {
+  readonly copies: readonly DatabaseCopy[]
+  /** Gets the key as `quoteKey` shows it. */
+  readonly onFailure: (key: string, reason: string) => void
   readonly verb: 'imported' | 'exported'
   /** Called if the copy fails or is interrupted. */
   readonly onStop?: (counts: Counts) => void
@@ -55,23 +80,28 @@ export interface CopyRun extends Omit<CopyOptions, 'source' | 'signal' | 'onProg
 /** Copies the keys, and shows the progress. */
 export async function runCopy(
   { terminal }: Session,
-  { verb, onStop, source, ...given }: CopyRun,
+  { verb, onStop, onFailure, copies, existing }: CopyRun,
 ): Promise<Counts> {
   using interrupt = catchInterrupt()
-  const options = {
-    ...given,
-    signal: interrupt.signal,
-    onProgress: ({ copied }: Counts) => terminal.progress(`${verb} ${countOf(copied, 'key')}`),
+  const counts = noCounts()
+  for (const { database, source, target } of copies) {
+    const options = {
+      target,
+      existing,
+      signal: interrupt.signal,
+      onFailure: (key: Bytes, reason: string) => onFailure(quoteKey(key, database), reason),
+      onProgress: ({ copied }: Counts) => terminal.progress(`${verb} ${countOf(copied, 'key')}`),
+    }
+    const copier =
+      source instanceof FileSource
+        ? new FileLoader(source, options, counts)
+        : new Copier({ ...options, source }, counts)
+    await copier.run().catch((cause: unknown) => {
+      onStop?.(counts)
+      rethrowForUser(cause)
+    })
   }
-  const copier =
-    source instanceof FileSource
-      ? new FileLoader(source, options)
-      : new Copier({ ...options, source })
-  await copier.run().catch((cause: unknown) => {
-    onStop?.(copier.counts)
-    rethrowForUser(cause)
-  })
-  return copier.counts
+  return counts
 }
 
 /** Lets the copy clean up after the first Ctrl-C. A second one ends the process. */

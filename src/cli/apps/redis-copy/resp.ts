@@ -11,6 +11,9 @@ export type Reply = Bytes | null | ErrorReply | Reply[]
 /** Sends commands in a pipeline, and returns a reply for each. Rejects with `CliError`. */
 export type Send = (commands: readonly Args[]) => Promise<Reply[]>
 
+/** Returns a `Send` for one database. Rejects with `CliError` if that cannot be selected. */
+export type OpenDatabase = (database: number) => Promise<Send>
+
 /** The memory that the replies to one pipeline may take. Further replies become `tooLarge`. */
 const keptBytesMax = 32 * 2 ** 20
 const itemOverhead = 16

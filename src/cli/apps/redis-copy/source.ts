@@ -2,7 +2,7 @@
  * A Redis, or an app of fnd, whose keys are read. Only ordinary commands are used: the format of
  * `DUMP` differs between versions and vendors, and a dump of a large key stalls the server.
  */
-import { type InfoSections, parseInfo } from '../../../redis/info.ts'
+import { type InfoSections, keyCountsIn, parseInfo } from '../../../redis/info.ts'
 import type { Args } from '../../../redis/types.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import { ErrorReply, listOf, numberOf, type Reply, type Send, textOf } from './resp.ts'
@@ -45,6 +45,22 @@ export class Source {
     source.#hasExpireTime = await has('PEXPIRETIME')
     source.#mayExpireFields = await has('HPTTL')
     source.hasListScan = await has('FND.LSCAN')
+    return source
+  }
+
+  /** Database 0, and the others that had keys when the source was opened, in order. */
+  get databases(): number[] {
+    return [...new Set([0, ...keyCountsIn(this.info).keys()])].sort((a, b) => a - b)
+  }
+
+  /** The same source, read through the `send` of another database. */
+  through(send: Send): Source {
+    const source = new Source(send, this.#pattern)
+    source.info = this.info
+    source.hasListScan = this.hasListScan
+    source.#hasExpireTime = this.#hasExpireTime
+    source.#mayExpireFields = this.#mayExpireFields
+    source.#clockAheadMs = this.#clockAheadMs
     return source
   }
 

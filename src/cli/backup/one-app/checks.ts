@@ -10,6 +10,8 @@ import type { Annotations } from '../../../model/objects.ts'
 import { hostsOf } from '../../../model/routing/hosts.ts'
 import { labelOf, overlaps } from '../../../model/settings/sections/published.ts'
 import { restoringSetting } from '../../../model/settings/settings.ts'
+import { databasesSince } from '../../../redis/databases.ts'
+import { keyCountsIn, parseInfo } from '../../../redis/info.ts'
 import type { FndClient } from '../../client.ts'
 import { listApps, listFns, listTriggers } from '../../objects.ts'
 import type { OpenedPoint } from '../point.ts'
@@ -55,6 +57,17 @@ export function checkIsNotRestoring({ app }: SavedApp, alternative: string): voi
   throw new CliError('failed', message, {
     hint: `${alternative}, or get the rest of this one with: fnd restore --data <dir>`,
   })
+}
+
+export function checkDatabases(client: FndClient, backup: UnpackedBackup, saved: SavedApp): void {
+  if (client.clusterVersion >= databasesSince || saved.redis === undefined) return
+  const info = parseInfo(backup.keysOf(saved.redis)?.(['INFO'], 0) ?? '')
+  const other = keyCountsIn(info)
+    .keys()
+    .find(database => database !== 0)
+  if (other === undefined) return
+  const message = `the backup has keys in Redis database ${other}, which needs a newer fnd on every node; nothing was changed`
+  throw new CliError('failed', message, { hint: 'upgrade the nodes; fnd nodes shows the versions' })
 }
 
 export async function checkHostsAreFree(client: FndClient, saved: SavedApp): Promise<void> {

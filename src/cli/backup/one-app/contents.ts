@@ -12,8 +12,8 @@ import { restoringSetting } from '../../../model/settings/settings.ts'
 import { copyTree } from '../../../store/bundles/trees/frames.ts'
 import type { Trees } from '../../../store/bundles/trees/trees.ts'
 import { openAppKeys } from '../../apps/redis-copy/app-keys.ts'
-import { quoteKey, runCopy } from '../../apps/redis-copy/reporting.ts'
-import { ReplyReader, type Send } from '../../apps/redis-copy/resp.ts'
+import { planCopies, runCopy } from '../../apps/redis-copy/reporting.ts'
+import { type OpenDatabase, ReplyReader } from '../../apps/redis-copy/resp.ts'
 import { Source } from '../../apps/redis-copy/source.ts'
 import { changeAndFollow } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
@@ -115,16 +115,16 @@ async function replaceKeys(
   await changeAndFollow(session, 'POST /fnd/v1/apps/:app_id/redis/flush', { app_id })
   const keys = backup.keysOf(redis)
   if (keys === undefined) return 0
+  const sides = { from: databasesOf(keys), to: await openAppKeys(client, app.name) }
   let failures = 0
   const { copied } = await runCopy(session, {
     verb: 'imported',
-    source: await Source.ofApp(senderTo(keys), '*'),
-    target: await openAppKeys(client, app.name),
+    copies: await planCopies(await Source.ofApp(await sides.from(0), '*'), sides),
     existing: 'replace',
     onFailure(key, reason) {
       failures += 1
       if (failures <= failuresShownMax)
-        session.terminal.note(`cannot restore the key ${quoteKey(key)}: ${reason}`)
+        session.terminal.note(`cannot restore the key ${key}: ${reason}`)
     },
   })
   if (failures === 0) return copied
@@ -133,10 +133,10 @@ async function replaceKeys(
   })
 }
 
-function senderTo(keys: SavedKeys): Send {
-  return async commands => {
+function databasesOf(keys: SavedKeys): OpenDatabase {
+  return async database => async commands => {
     const reader = new ReplyReader()
-    for (const command of commands) reader.feed(Buffer.from(keys(command), 'latin1'))
+    for (const command of commands) reader.feed(Buffer.from(keys(command, database), 'latin1'))
     return reader.replies
   }
 }

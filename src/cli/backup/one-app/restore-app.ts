@@ -35,6 +35,7 @@ import type { Session } from '../../session.ts'
 import type { OpenedPoint } from '../point.ts'
 import type { OpenedSource } from '../source.ts'
 import {
+  checkDatabases,
   checkHostsAreFree,
   checkIsNotRestoring,
   checkPortsAreFree,
@@ -95,6 +96,7 @@ export async function restoreApp(
   }
   const present = await findPresent(client, name)
   const saved = isCopy ? copyOf(original, name, present) : original
+  checkDatabases(client, backup, saved)
   await checkHostsAreFree(client, saved)
   await checkPortsAreFree(client, saved)
 

@@ -286,7 +286,7 @@ export class LongRequests {
     this.#committed.set(appId, change)
     space.bytes = output.usedBytes
     spaces.touch(space)
-    if (output.isFlush) return interests.changed(appId)
+    for (const database of output.changedDatabases) interests.changed(appId, database)
     for (const keys = new Reader(textOf(output.changedKeys)); keys.hasMore;) {
       interests.changed(appId, keys.field())
     }

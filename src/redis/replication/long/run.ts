@@ -4,8 +4,8 @@ import { field, Reader } from '../../../store/redis/codec.ts'
 import { encodeEffect } from '../../../store/redis/entry.ts'
 import { outOfMemory } from '../../commands/dispatch.ts'
 import { overdraftFactor } from '../../commands/scripts.ts'
+import { AppData } from '../../data/app-data.ts'
 import { Abort } from '../../data/failure.ts'
-import { Keyspace } from '../../data/keyspace.ts'
 import { entryWork, longWork, restoreWork, type WorkLimits } from '../../data/work.ts'
 import { type Block, execute } from '../../execute.ts'
 import type { ScriptEngines } from '../../lua/engines.ts'
@@ -43,9 +43,10 @@ export interface LongOutput {
   /** The encoded answer. It is empty if the request blocks. */
   readonly answer: ArrayBuffer
   readonly block: Block | undefined
-  /** A field for each key. */
+  /** A field for each qualified key. */
   readonly changedKeys: ArrayBuffer
-  readonly isFlush: boolean
+  /** The databases in which all keys have changed. */
+  readonly changedDatabases: readonly number[]
   readonly isTimeLogged: boolean
   /** The app's size with the effects. */
   readonly usedBytes: number
@@ -98,8 +99,10 @@ function computeOutput(input: LongInput, ports: LongPorts, engines: ScriptEngine
       'reply' in outcome ? encodeAnswer({ ...answer, replies: [outcome.reply] }) : '',
     ),
     block: 'block' in outcome ? outcome.block : undefined,
-    changedKeys: bufferOf(changedKeys.map(key => field(key ?? '')).join('')),
-    isFlush: changedKeys.includes(undefined),
+    changedKeys: bufferOf(
+      changedKeys.map(key => (typeof key === 'string' ? field(key) : '')).join(''),
+    ),
+    changedDatabases: changedKeys.filter(key => typeof key === 'number'),
     isTimeLogged,
     usedBytes: rows.bytes,
     counters: rows.counters,
@@ -122,7 +125,7 @@ function executeWithinQuota(
   checkAnswerSize(outcome, context)
   const overdraft = input.limits.appBytes * overdraftFactor
   const bytesMax = Math.max(overdraft, input.space.bytes + entryWork.writtenBytes)
-  if (context.usedBytes() > bytesMax && new Keyspace(context).exceeds(bytesMax)) {
+  if (context.usedBytes() > bytesMax && new AppData(context).exceeds(bytesMax)) {
     throw new Refusal(input.limits.appBytes < 0 ? errors.diskFull : `-${outOfMemory}\r\n`)
   }
   return outcome

@@ -3,14 +3,16 @@
  * that would write, scan rows or take long stops, and is left to the leader. That includes one that
  * meets an expired key, since only a committed deletion keeps the key from coming back.
  */
+
 import { isDamageError } from '../../../store/damage/damage.ts'
 import { type Bytes, copyOf } from '../../../store/redis/codec.ts'
 import type { RedisDb } from '../../../store/redis/db.ts'
 import type { RedisPosition } from '../../../store/redis/position.ts'
 import { fitsArity, nameOf } from '../../command-table.ts'
 import { definitionOf, runCommand, withoutBlocking } from '../../commands/dispatch.ts'
+import { AppData } from '../../data/app-data.ts'
 import { hashed } from '../../data/encoding.ts'
-import { headsPrefixOf, Keyspace, liveStringIn } from '../../data/keyspace.ts'
+import { headsPrefixOf, type Keyspace, liveStringIn } from '../../data/keyspace.ts'
 import { totalsRow } from '../../data/totals.ts'
 import { LongWork, leaveToExecutor, smallWork } from '../../data/work.ts'
 import { encodeReply } from '../../reply.ts'
@@ -89,7 +91,8 @@ export class AppliedRows implements Rows, ExecutionContext {
   #position: RedisPosition | undefined
   /** Undefined while the app has no rows. */
   #prefix: Bytes | undefined
-  #headsPrefix: Bytes | undefined
+  /** By database, as far as they have been read. */
+  #headsPrefixes: (Bytes | undefined)[] = []
   #totals: Bytes | undefined
   /** The rows show only a part of a long request's changes, or what is owed to waiters. */
   #isUnsettled = false
@@ -112,14 +115,15 @@ export class AppliedRows implements Rows, ExecutionContext {
       if (this.#position !== this.#db.position) this.#load()
       if (this.#isUnsettled) return replies
       this.nowMs = Math.max(leaderMs, this.#db.position.nowMs)
-      let keys: Keyspace | undefined
+      let app: AppData | undefined
       let bytes = 0
       for (const request of requests) {
         const args = 'command' in request ? request.command : leaveToExecutor()
-        let reply = this.#replyToPlainGet(args, protocol)
+        const { database = 0 } = request
+        let reply = this.#replyToPlainGet(args, database, protocol)
         if (reply === undefined) {
-          keys ??= new Keyspace(this)
-          reply = replyTo(args, keys, protocol)
+          app ??= new AppData(this, database)
+          reply = replyTo(args, app.database(database), protocol)
         }
         replies.push(reply)
         bytes += reply.length
@@ -142,10 +146,11 @@ export class AppliedRows implements Rows, ExecutionContext {
   }
 
   /** A shortcut for the most common read: `GET` of a short string or a missing key. */
-  #replyToPlainGet(args: Args, protocol: Protocol): Bytes | undefined {
-    const prefix = this.#headsPrefix
+  #replyToPlainGet(args: Args, database: number, protocol: Protocol): Bytes | undefined {
+    const prefix = this.#prefix
     if (prefix === undefined || args.length !== 2 || nameOf(args) !== 'get') return undefined
-    const row = this.#db.get(prefix + hashed(args[1] ?? ''))
+    this.#headsPrefixes[database] ??= copyOf(prefix + headsPrefixOf(this.#totals, database))
+    const row = this.#db.get(this.#headsPrefixes[database] + hashed(args[1] ?? ''))
     const value = row === undefined ? null : liveStringIn(row, this.nowMs)
     if (value === undefined) return undefined
     if (value === null) this.counters.misses++
@@ -161,7 +166,7 @@ export class AppliedRows implements Rows, ExecutionContext {
     const space = this.#db.get(spaceKey(this.appId, this.generation))
     this.#prefix = space === undefined ? undefined : keyIn(space, '')
     this.#totals = this.#read(totalsRow)
-    this.#headsPrefix = this.#prefix && copyOf(this.#prefix + headsPrefixOf(this.#totals))
+    this.#headsPrefixes = []
     this.#isUnsettled = (this.#read(stagedRow) ?? this.#read(unservedRow)) !== undefined
     this.#position = this.#db.position
   }
