@@ -58,7 +58,7 @@ const groups: Record<string, string> = {
     xrevrange -4 r, xsetid -3 wm, xtrim -4 w`,
   scripting: `eval -3 sk 0, eval_ro -3 rsk 0, evalsha -3 sk 0, evalsha_ro -3 rsk 0, script -2 s 0`,
   server: `dbsize 1 r 0, flushall -1 w 0, flushdb -1 w 0, info -1 - 0, memory -2 r 0, swapdb 3 w 0,
-    time 1 - 0`,
+    time 1 - 0, fnd.events -1 w 0`,
   connection: 'echo 2 - 0, ping -1 - 0, select 2 - 0',
   pubsub: 'publish 3 - 0, spublish 3 -',
   transactions: 'unwatch 1 s 0',

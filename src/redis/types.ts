@@ -83,6 +83,8 @@ export interface ExecutionContext {
   logTime?(): void
   /** Publishes once the request is committed. Returns the number of subscribers. */
   publish(channel: Bytes, message: Bytes, isSharded: boolean): number
+  /** Publishes a keyspace event on the leader, once the request is committed. */
+  announce(channel: Bytes, message: Bytes): void
   /** Runs `work`. If it throws, its writes and messages are discarded. */
   atomically<T>(work: () => T): T
 }

@@ -95,7 +95,8 @@ function bitfield(isReadOnly: boolean): Command {
     // As in Redis, even a write that overflows and fails lengthens the string.
     for (const write of writes) string.extend(endByteOf(write))
     const replies = operations.map(operation => apply(string, operation))
-    if (string.isChanged) string.save()
+    const hasWritten = operations.some(({ name }, at) => name !== 'get' && replies[at] !== null)
+    if (string.isChanged) string.save(hasWritten ? 'setbit' : undefined)
     return replies
   }
 }

@@ -27,7 +27,7 @@ const setbit: Command = (db, [, key, offsetText, bit]) => {
   const old = string.read(offset >>> 3, 1).charCodeAt(0)
   const mask = maskOf(offset)
   string.write(offset >>> 3, String.fromCharCode(bit === '1' ? old | mask : old & ~mask))
-  if (string.isChanged) string.save()
+  if (string.isChanged) string.save('setbit')
   return Math.sign(old & mask)
 }
 
@@ -125,9 +125,11 @@ const bitop: Command = (db, [, word, target, ...keys]) => {
       }
     }
   }
-  const string = new StringEditor(db, db.replace(target, 'string'))
-  string.write(0, result.toString('latin1'))
-  if (length > 0) string.save()
+  db.storeResult(target, 'string', 'set', head => {
+    const string = new StringEditor(db, head)
+    string.write(0, result.toString('latin1'))
+    if (length > 0) string.save()
+  })
   return length
 }
 

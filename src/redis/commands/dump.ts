@@ -87,12 +87,17 @@ const restore: Command = (db, words) => {
   if (time < 0) fail('Invalid TTL value, must be >= 0')
   const value = decodePayload(payload, db.store)
   for (const text of stringsOf(value)) db.checkValueSize(text.length)
-  const head = db.replace(key, value.type)
   const deadline = time === 0 || flags.has('absttl') ? time : db.nowMs + time
-  if (deadline !== 0 && deadline <= db.nowMs) return ok
+  if (deadline !== 0 && deadline <= db.nowMs) {
+    const old = db.find(key)
+    if (old !== undefined) db.delete(old)
+    return ok
+  }
+  const head = db.replace(key, value.type)
   head.deadline = Math.min(deadline, Number.MAX_SAFE_INTEGER)
   if (value.type === 'stream') fillStream(db, head, value)
   else fill(db, head, value.items)
+  db.notify('restore', key)
   return ok
 }
 

@@ -2,6 +2,7 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import { Dictionary } from '../data/dictionary.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
+import type { EventName } from '../events.ts'
 import { map, ok } from '../reply.ts'
 import type { Args } from '../types.ts'
 import {
@@ -19,12 +20,12 @@ export function openHash(db: Keyspace, key: Bytes): Dictionary {
   return new Dictionary(db, db.open(key, 'hash'))
 }
 
-function setFields(hash: Dictionary, fieldsAndValues: Args): number {
+function setFields(hash: Dictionary, fieldsAndValues: Args, event: EventName = 'hset'): number {
   const before = hash.size
   for (let at = 0; at < fieldsAndValues.length; at += 2) {
     hash.set(fieldsAndValues[at] as Bytes, fieldsAndValues[at + 1] as Bytes)
   }
-  hash.save()
+  hash.save(event)
   return hash.size - before
 }
 
@@ -51,7 +52,7 @@ export const hashCommands: Family = {
   hexists: (db, [, key, field]) => Number(openHash(db, key).get(field) !== undefined),
   hstrlen: (db, [, key, field]) => openHash(db, key).get(field)?.length ?? 0,
   hlen: (db, [, key]) => db.open(key, 'hash').count,
-  hdel: (db, words) => deleteMembers(openHash(db, words[1]), words.slice(2)),
+  hdel: (db, words) => deleteMembers(openHash(db, words[1]), words.slice(2), 'hdel'),
   hkeys: (db, [, key]) => openHash(db, key).names(),
   hvals: (db, [, key]) => Array.from(openHash(db, key).entries(), ([, value]) => value),
   hgetall(db, [, key]) {
@@ -63,7 +64,7 @@ export const hashCommands: Family = {
     const amount = int64(amountText)
     const hash = openHash(db, key)
     const sum = addInt64(int64(hash.get(field) ?? '0', 'hash value is not an integer'), amount)
-    setFields(hash, [field, String(sum)])
+    setFields(hash, [field, String(sum)], 'hincrby')
     return sum
   },
   hincrbyfloat(db, [, key, field, amount]) {
@@ -72,7 +73,7 @@ export const hashCommands: Family = {
     const old = hash.get(field) ?? '0'
     float(old, 'hash value is not a float')
     const sum = addDecimals(old, amount)
-    setFields(hash, [field, sum])
+    setFields(hash, [field, sum], 'hincrbyfloat')
     return sum
   },
   hrandfield: randomMembers(openHash, 'withvalues'),

@@ -51,12 +51,13 @@ function save(db: Keyspace, key: Bytes, { registers, isDense }: Counter): void {
   const value = sparse ?? encodeDense(registers)
   db.checkValueSize(value.length)
   if (sparse !== undefined || db.open(key, 'string').count > value.length) {
-    return db.writeString(key, value)
+    db.writeString(key, value)
+    return db.notify('pfadd', key)
   }
   // The editor writes only the pages that differ.
   const string = editString(db, key)
   string.write(0, value)
-  string.save()
+  string.save('pfadd')
 }
 
 export const hyperLogLogCommands: Family = {
@@ -65,7 +66,7 @@ export const hyperLogLogCommands: Family = {
     if (elements.length <= mostElementsInPlace && holdsDense(string)) {
       for (const element of elements) addToDense(string, element)
       if (!string.isChanged) return 0
-      string.save()
+      string.save('pfadd')
       return 1
     }
     const counter = load(db, key)

@@ -34,7 +34,7 @@ const del: Command = (db, words) => {
   for (const key of words.slice(1)) {
     const head = db.find(key)
     if (head === undefined) continue
-    db.remove(head)
+    db.delete(head)
     count++
   }
   return count
@@ -71,8 +71,8 @@ function expire(unitMs: number, isRelative: boolean): Command {
     }
     if (!conditions.every(name => holds[name as keyof typeof holds])) return 0
     head.deadline = deadline
-    if (deadline <= db.nowMs) db.remove(head)
-    else db.save(head)
+    if (deadline <= db.nowMs) db.delete(head)
+    else db.save(head, 'expire')
     return 1
   }
 }
@@ -99,6 +99,8 @@ function rename(db: Keyspace, from: Bytes, to: Bytes, mayReplace: boolean): numb
   source.id = 0
   db.remove(source)
   db.save(target)
+  db.notify('rename_from', from)
+  db.notify('rename_to', to)
   return 1
 }
 
@@ -138,6 +140,7 @@ const copy: Command = (db, words) => {
   const source = db.find(from)
   if (source === undefined || (!mayReplace && targetDb.find(to))) return 0
   copyKey(db, source, targetDb, to)
+  targetDb.notify('copy_to', to)
   return 1
 }
 
@@ -151,6 +154,8 @@ const move: Command = (db, [, key, index]) => {
   db.app.isFull()
   copyKey(db, source, targetDb, key)
   db.remove(source)
+  db.notify('move_from', key)
+  targetDb.notify('move_to', key)
   return 1
 }
 
@@ -172,7 +177,7 @@ export const keyCommands: Family = {
     const head = db.find(key)
     if (!head?.deadline) return 0
     head.deadline = 0
-    db.save(head)
+    db.save(head, 'persist')
     return 1
   },
   type: (db, [, key]) => status(db.find(key)?.type ?? 'none'),

@@ -30,7 +30,7 @@ export function openList(db: Keyspace, key: Bytes): List {
 
 function pushTo(list: List, values: Args, isRight: boolean): number {
   list.push(values, isRight)
-  list.save()
+  list.save(isRight ? 'rpush' : 'lpush')
   return list.size
 }
 
@@ -47,7 +47,7 @@ function popFirst(db: Keyspace, keys: Args, count: number, isRight: boolean) {
   if (key === undefined) return undefined
   const list = openList(db, key)
   const items = list.pop(count, isRight)
-  if (count > 0) list.save()
+  if (count > 0) list.save(isRight ? 'rpop' : 'lpop')
   return [key, items] as const
 }
 
@@ -72,8 +72,8 @@ function move(db: Keyspace, from: Bytes, to: Bytes, isFromRight: boolean, isToRi
   if (source.size === 0) return null
   const target = from === to ? source : openList(db, to)
   const items = source.pop(1, isFromRight)
-  if (target !== source) source.save()
   pushTo(target, items, isToRight)
+  source.save(isFromRight ? 'rpop' : 'lpop')
   return items[0] ?? null
 }
 
@@ -92,11 +92,14 @@ const ltrim: Command = (db, [, key, startText, stopText]) => {
   const [start, stop] = [integer(startText), integer(stopText)]
   const list = openList(db, key)
   const [offset, count] = sliceOf(start, stop, list.size)
-  if (count === 0) db.remove(db.open(key, 'list'))
-  else {
+  if (list.size === 0) return ok
+  if (count === 0) {
+    db.notify('ltrim', key)
+    db.delete(db.open(key, 'list'))
+  } else {
     list.drop(offset, false)
     list.drop(list.size - count, true)
-    list.save()
+    list.save('ltrim')
   }
   return ok
 }
@@ -121,7 +124,7 @@ const lrem: Command = (db, [, key, countText, value]) => {
   }
   if (removed === 0) return 0
   list.update(changed, -removed)
-  list.save()
+  list.save('lrem')
   return removed
 }
 
@@ -133,7 +136,7 @@ const linsert: Command = (db, [, key, side, pivot, value]) => {
   if (chunk === undefined) return -1
   chunk.items.splice(chunk.items.indexOf(pivot) + Number(isAfter), 0, value)
   list.update([chunk], 1)
-  list.save()
+  list.save('linsert')
   return list.size
 }
 
@@ -199,7 +202,7 @@ export const listCommands: Family = {
     const [chunk, at] = list.locate(integer(index)) ?? fail('index out of range')
     chunk.items[at] = value
     list.update([chunk], 0)
-    list.save()
+    list.save('lset')
     return ok
   },
   rpoplpush: (db, [, from, to]) => move(db, from, to, true, false),

@@ -4,6 +4,7 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import type { Dictionary, Entry } from '../data/dictionary.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
+import type { EventName } from '../events.ts'
 import { pairs, type Reply } from '../reply.ts'
 import type { Args } from '../types.ts'
 import {
@@ -18,10 +19,10 @@ import {
 
 type Open = (db: Keyspace, key: Bytes) => Dictionary
 
-export function deleteMembers(dictionary: Dictionary, names: Args): number {
+export function deleteMembers(dictionary: Dictionary, names: Args, event: EventName): number {
   let count = 0
   for (const name of names) if (dictionary.delete(name)) count++
-  if (count > 0) dictionary.save()
+  if (count > 0) dictionary.save(event)
   return count
 }
 

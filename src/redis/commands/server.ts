@@ -1,6 +1,9 @@
 /** Commands without keys. A connection answers some itself, except in a transaction or script. */
+
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
+import { upgradeAdvice } from '../databases.ts'
+import { formatEventFlags, parseEventFlags } from '../events.ts'
 import { formatInfo, keyspaceFields } from '../info.ts'
 import { ok, status, verbatim } from '../reply.ts'
 import { type Command, type Family, failArity, failSyntax, integer } from './arguments.ts'
@@ -21,6 +24,18 @@ const swapdb: Command = (db, [, first, second]) => {
     if (number !== (number | 0)) fail(invalid)
   }
   db.app.swap(databaseOf(db, first), databaseOf(db, second))
+  return ok
+}
+
+/** Reads or sets `notify-keyspace-events`. A connection's `CONFIG SET` becomes this command. */
+const events: Command = ({ app, context }, words) => {
+  if (words.length === 1) return formatEventFlags(app.totals.eventFlags)
+  const flags = words.length === 2 ? parseEventFlags(words[1]) : failArity(words[0])
+  if (typeof flags === 'string') fail(flags)
+  if (flags === app.totals.eventFlags) return ok
+  if (context.limits.isUpgradePending) fail(`keyspace events need ${upgradeAdvice}`)
+  app.totals.eventFlags = flags
+  app.areTotalsChanged = true
   return ok
 }
 
@@ -59,5 +74,6 @@ export const serverCommands: Family = {
     return ok
   },
   swapdb,
+  'fnd.events': events,
   unwatch: () => ok,
 }

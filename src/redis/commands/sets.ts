@@ -3,6 +3,7 @@ import { Dictionary } from '../data/dictionary.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { take } from '../data/store.ts'
+import type { EventName } from '../events.ts'
 import { type Reply, set } from '../reply.ts'
 import type { Args } from '../types.ts'
 import { atLeast, type Command, type Family, failSyntax, isInt64, positive } from './arguments.ts'
@@ -20,10 +21,10 @@ export function openSet(db: Keyspace, key: Bytes): Dictionary {
   return new Dictionary(db, db.open(key, 'set'))
 }
 
-function add(target: Dictionary, members: Args): number {
+function add(target: Dictionary, members: Args, event?: EventName): number {
   let count = 0
   for (const member of members) if (target.set(member, '')) count++
-  if (count > 0) target.save()
+  if (count > 0) target.save(event)
   return count
 }
 
@@ -45,13 +46,16 @@ function combining(operation: Operation): Command {
 function storing(operation: Operation): Command {
   return (db, words) => {
     const members = combine(db, operation, words.slice(2))
-    return add(new Dictionary(db, db.replace(words[1], 'set')), members)
+    db.storeResult(words[1], 'set', `s${operation}store`, head =>
+      add(new Dictionary(db, head), members),
+    )
+    return members.length
   }
 }
 
 export const setCommands: Family = {
-  sadd: (db, words) => add(openSet(db, words[1]), words.slice(2)),
-  srem: (db, words) => deleteMembers(openSet(db, words[1]), words.slice(2)),
+  sadd: (db, words) => add(openSet(db, words[1]), words.slice(2), 'sadd'),
+  srem: (db, words) => deleteMembers(openSet(db, words[1]), words.slice(2), 'srem'),
   scard: (db, [, key]) => db.open(key, 'set').count,
   smembers: (db, [, key]) => membersReply(openSet(db, key).names()),
   sismember: (db, [, key, member]) => Number(openSet(db, key).get(member) !== undefined),
@@ -64,8 +68,8 @@ export const setCommands: Family = {
     const [source, target] = [openSet(db, from), openSet(db, to)]
     if (source.get(member) === undefined) return 0
     if (from === to) return 1
-    deleteMembers(source, [member])
-    add(target, [member])
+    deleteMembers(source, [member], 'srem')
+    add(target, [member], 'sadd')
     return 1
   },
   spop(db, words) {
@@ -73,7 +77,7 @@ export const setCommands: Family = {
     const count = words.length === 3 ? positive(words[2]) : 1
     const source = openSet(db, words[1])
     const members = source.sample(count).map(([member]) => member)
-    deleteMembers(source, members)
+    deleteMembers(source, members, 'spop')
     return words.length === 3 ? set(members) : (members[0] ?? null)
   },
   srandmember: randomMembers(openSet),

@@ -78,10 +78,12 @@ function sorting(mayStore: boolean): Command {
       .slice(offset, count < 0 ? undefined : offset + count)
       .flatMap(item => patterns.map(pattern => lookUp(db, pattern, item)))
     if (target === undefined) return values
-    const list = new List(db, db.replace(target, 'list'))
     const stored = values.map(value => value ?? '')
-    if (stored.length > 0) list.push(stored, true)
-    list.save()
+    db.storeResult(target, 'list', 'sortstore', head => {
+      const list = new List(db, head)
+      if (stored.length > 0) list.push(stored, true)
+      list.save()
+    })
     return stored.length
   }
 }

@@ -12,6 +12,7 @@ import type { Keyspace } from '../data/keyspace.ts'
 import { everything, positionOf, SortedSet } from '../data/sorted-set.ts'
 import type { Span } from '../data/spans.ts'
 import { take } from '../data/store.ts'
+import type { EventName } from '../events.ts'
 import { double, formatDouble, inPairs, nullArray, pairs, type Reply } from '../reply.ts'
 import type { Args } from '../types.ts'
 import {
@@ -54,10 +55,12 @@ function entriesReply(entries: readonly Entry[], hasScores: boolean): Reply {
   return hasScores ? pairs(entries.flatMap(withScore)) : membersOf(entries)
 }
 
-function store(db: Keyspace, key: Bytes, entries: readonly Entry[]): number {
-  const target = new SortedSet(db, db.replace(key, 'zset'))
-  for (const [member, score] of entries) target.set(member, score)
-  target.save()
+function store(db: Keyspace, key: Bytes, entries: readonly Entry[], event: EventName): number {
+  db.storeResult(key, 'zset', event, head => {
+    const target = new SortedSet(db, head)
+    for (const [member, score] of entries) target.set(member, score)
+    target.save()
+  })
   return entries.length
 }
 
@@ -97,7 +100,7 @@ function adding(isIncrement: boolean): Command {
       target.set(member, sortableDouble(score))
       changed++
     }
-    if (changed > 0) target.save()
+    if (changed > 0) target.save(flags.incr ? 'zincr' : 'zadd')
     if (flags.incr) return last
     return flags.ch ? changed : target.size - sizeBefore
   }
@@ -174,27 +177,31 @@ function ranging(fixed?: Selection, isStored = false): Command {
       fail('syntax error, WITHSCORES not supported in combination with BYLEX')
     }
     const entries = select(db, words.slice(first), { kind, isReverse, offset, count })
-    return isStored ? store(db, words[1], entries) : entriesReply(entries, hasScores)
+    return isStored ? store(db, words[1], entries, 'zrangestore') : entriesReply(entries, hasScores)
   }
 }
 
-function removeFrom(target: SortedSet, remove: (target: SortedSet) => void): number {
+function removeFrom(
+  target: SortedSet,
+  kind: RangeKind,
+  remove: (target: SortedSet) => void,
+): number {
   const sizeBefore = target.size
   remove(target)
-  if (target.size < sizeBefore) target.save()
+  if (target.size < sizeBefore) target.save(`zremrangeby${kind}`)
   return sizeBefore - target.size
 }
 
 function removing(kind: RangeKind): Command {
   return (db, [, key, min, max]) => {
     const spanIn = parseSpan(kind, min, max)
-    return removeFrom(openSortedSet(db, key), target => target.removeBetween(spanIn(target)))
+    return removeFrom(openSortedSet(db, key), kind, target => target.removeBetween(spanIn(target)))
   }
 }
 
 const zremrangebyrank: Command = (db, [, key, from, to]) => {
   const [start, stop] = [integer(from), integer(to)]
-  return removeFrom(openSortedSet(db, key), target =>
+  return removeFrom(openSortedSet(db, key), 'rank', target =>
     target.removeByRank(...sliceOf(start, stop, target.size)),
   )
 }
@@ -229,7 +236,7 @@ function popFirst(db: Keyspace, keys: Args, count: number, isMax: boolean) {
   if (key === undefined) return undefined
   const source = openSortedSet(db, key)
   const entries = source.pop(count, isMax)
-  if (entries.length > 0) source.save()
+  if (entries.length > 0) source.save(isMax ? 'zpopmax' : 'zpopmin')
   return [key, entries.map(withScore)] as const
 }
 
@@ -291,14 +298,16 @@ function combining(operation: Operation, isStored: boolean): Command {
       return [member, sortableDouble(scores.reduce((a, b) => aggregate(a, b)))]
     })
     entries.sort((a, b) => ((a[1] === b[1] ? a[0] < b[0] : a[1] < b[1]) ? -1 : 1))
-    return isStored ? store(db, words[1], entries) : entriesReply(entries, hasScores)
+    return isStored
+      ? store(db, words[1], entries, `z${operation}store`)
+      : entriesReply(entries, hasScores)
   }
 }
 
 export const sortedSetCommands: Family = {
   zadd: adding(false),
   zincrby: adding(true),
-  zrem: (db, words) => deleteMembers(openSortedSet(db, words[1]), words.slice(2)),
+  zrem: (db, words) => deleteMembers(openSortedSet(db, words[1]), words.slice(2), 'zrem'),
   zcard: (db, [, key]) => db.open(key, 'zset').count,
   zscore: (db, [, key, member]) => scoreReply(openSortedSet(db, key).get(member)),
   zmscore(db, words) {

@@ -72,6 +72,7 @@ const createGroup: Command = (db, words) => {
   if (stream.group(name)) fail('Consumer Group name already exists', 'BUSYGROUP')
   if (!stream.exists) stream.save()
   stream.saveGroup({ name, number: db.app.newId(), lastId, entriesRead, pendingCount: 0 })
+  stream.notify('xgroup-create')
   return ok
 }
 
@@ -80,6 +81,7 @@ const setGroupId: Command = (db, words) => {
   const { stream, group } = managedGroup(db, words)
   const lastId = words[4] === '$' ? stream.lastId : parseOpenId(words[4])
   stream.saveGroup({ ...group, lastId, entriesRead })
+  stream.notify('xgroup-setid')
   return ok
 }
 
@@ -88,6 +90,7 @@ const destroyGroup: Command = (db, [, , key, name]) => {
   const group = stream.group(name)
   if (!group) return 0
   stream.deleteGroup(group)
+  stream.notify('xgroup-destroy')
   // The group's blocked readers must get their error.
   db.reportChange(key)
   return 1
@@ -102,10 +105,12 @@ const createConsumer: Command = (db, words) => {
 
 const deleteConsumer: Command = (db, words) => {
   const { stream, group } = managedGroup(db, words)
+  if (!stream.consumer(group, words[4])) return 0
   const own = [...stream.allPending(group).filter(({ consumer }) => consumer === words[4])]
   for (const { id } of own) stream.deletePending(group, id)
   stream.deleteConsumer(group, words[4])
   stream.saveGroup(group)
+  stream.notify('xgroup-delconsumer')
   return own.length
 }
 

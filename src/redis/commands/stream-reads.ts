@@ -25,6 +25,7 @@ export function touchConsumer(
   if (old && !isActive && nowMs - old.seenAt < seenIntervalMs) return
   const activeAt = isActive ? nowMs : (old?.activeAt ?? 0)
   stream.saveConsumer(group, { name, seenAt: nowMs, activeAt })
+  if (!old) stream.notify('xgroup-createconsumer')
 }
 
 function parseRead(words: Args, hasGroup: boolean) {

@@ -123,8 +123,9 @@ const xadd: Command = (db, words) => {
     id = next
   }
   stream.add(id, fields)
-  applyTrim(stream, trim)
-  stream.save()
+  const trimmed = applyTrim(stream, trim)
+  stream.save('xadd')
+  if (trimmed > 0) stream.notify('xtrim')
   return formatId(id)
 }
 
@@ -169,7 +170,7 @@ const xsetid: Command = (db, words) => {
   stream.lastId = id
   stream.entriesAdded = added ?? stream.entriesAdded
   stream.largestDeletedId = deleted || stream.largestDeletedId
-  stream.save()
+  stream.save('xsetid')
   return ok
 }
 
@@ -183,7 +184,7 @@ export const streamCommands: Family = {
     const { trim } = parseTrim(words, false)
     const stream = openStream(db, words[1])
     const count = applyTrim(stream, trim)
-    if (count > 0) stream.save()
+    if (count > 0) stream.save('xtrim')
     return count
   },
   xdel(db, words) {
@@ -195,7 +196,7 @@ export const streamCommands: Family = {
       stream.delete(id)
       if (id > stream.largestDeletedId) stream.largestDeletedId = id
     }
-    if (stream.size < before) stream.save()
+    if (stream.size < before) stream.save('xdel')
     return before - stream.size
   },
 }

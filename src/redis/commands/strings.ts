@@ -2,6 +2,7 @@ import type { Bytes } from '../../store/redis/codec.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
 import { editString } from '../data/string-editor.ts'
+import type { EventName } from '../events.ts'
 import { inPairs, map, ok, type Reply } from '../reply.ts'
 import {
   addDecimals,
@@ -23,6 +24,13 @@ import {
 function get(db: Keyspace, key: Bytes): Bytes | null {
   const head = db.find(key, 'string')
   return head === undefined ? null : db.readString(head)
+}
+
+/** Without a deadline the key keeps the one that it has. */
+function put(db: Keyspace, event: EventName, key: Bytes, value: Bytes, deadline?: number): void {
+  db.writeString(key, value, deadline)
+  db.notify(event, key)
+  if (deadline) db.notify('expire', key)
 }
 
 const expiryUnits = new Set(['ex', 'px', 'exat', 'pxat'])
@@ -62,7 +70,7 @@ const set: Command = (db, words) => {
   if (condition !== undefined && (condition === 'nx') === (db.find(key) !== undefined)) {
     return returnsOld ? reply : null
   }
-  db.writeString(key, value, expiry === 'keepttl' ? undefined : deadline)
+  put(db, 'set', key, value, expiry === 'keepttl' ? undefined : deadline)
   return reply
 }
 
@@ -73,18 +81,18 @@ const getex: Command = (db, words) => {
   const value = db.readString(head)
   if (amount !== undefined) {
     head.deadline = expiryOf(db, expiry, amount, words[0])
-    if (head.deadline <= db.nowMs) db.remove(head)
-    else db.save(head)
+    if (head.deadline <= db.nowMs) db.delete(head)
+    else db.save(head, 'expire')
   } else if (expiry === 'persist' && head.deadline !== 0) {
     head.deadline = 0
-    db.save(head)
+    db.save(head, 'persist')
   }
   return value
 }
 
 function setWithExpiry(unit: string): Command {
   return (db, [name, key, amount, value]) => {
-    db.writeString(key, value, expiryOf(db, unit, amount, name))
+    put(db, 'set', key, value, expiryOf(db, unit, amount, name))
     return ok
   }
 }
@@ -93,13 +101,13 @@ function setMany(db: Keyspace, words: Words, isOnlyNew: boolean): number {
   if (words.length % 2 === 0) failArity(words[0])
   const entries = inPairs(words.slice(1))
   if (isOnlyNew && entries.some(([key]) => db.find(key))) return 0
-  for (const [key, value] of entries) db.writeString(key, value, 0)
+  for (const [key, value] of entries) put(db, 'set', key, value, 0)
   return 1
 }
 
 function increment(db: Keyspace, key: Bytes, amount: bigint): Reply {
   const sum = addInt64(int64(get(db, key) ?? '0'), amount)
-  db.writeString(key, String(sum))
+  put(db, 'incrby', key, String(sum))
   return sum
 }
 
@@ -117,7 +125,7 @@ const setrange: Command = (db, [, key, offsetText, part]) => {
   const string = editString(db, key)
   if (part === '') return string.length
   string.write(offset, part)
-  string.save()
+  string.save('setrange')
   return string.length
 }
 
@@ -192,19 +200,19 @@ export const stringCommands: Family = {
     words.slice(1).map(key => (db.find(key)?.type === 'string' ? get(db, key) : null)),
   getset(db, [, key, value]) {
     const old = get(db, key)
-    db.writeString(key, value, 0)
+    put(db, 'set', key, value, 0)
     return old
   },
   getdel(db, [, key]) {
     const old = get(db, key)
-    db.remove(db.open(key, 'string'))
+    db.delete(db.open(key, 'string'))
     return old
   },
   strlen: (db, [, key]) => db.open(key, 'string').count,
   append(db, [, key, tail]) {
     const string = editString(db, key)
     string.write(string.length, tail)
-    string.save()
+    string.save('append')
     return string.length
   },
   incr: (db, [, key]) => increment(db, key, 1n),
@@ -219,7 +227,7 @@ export const stringCommands: Family = {
     float(old)
     float(amount)
     const sum = addDecimals(old, amount)
-    db.writeString(key, sum)
+    put(db, 'incrbyfloat', key, sum)
     return sum
   },
 }

@@ -1,4 +1,5 @@
 import type { Bytes } from '../../store/redis/codec.ts'
+import type { EventName } from '../events.ts'
 import { hashed, isLong, pack, Reader, sized, unpack } from './encoding.ts'
 import type { Head, Keyspace } from './keyspace.ts'
 import type { Row } from './store.ts'
@@ -105,13 +106,13 @@ export class Dictionary {
   }
 
   /** Must follow changes. */
-  save(): void {
+  save(event?: EventName): void {
     this.head.data = this.inline ? pack(this.inline) : ''
     if (this.head.data.length > mostInlineBytes) {
       this.moveToRows()
       this.head.data = ''
     }
-    this.db.save(this.head)
+    this.db.save(this.head, event)
   }
 
   *entries(): Generator<Entry> {

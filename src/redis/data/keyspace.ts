@@ -1,6 +1,7 @@
 /** Keys, their deadlines and their deletion. docs/internals/redis-storage.md describes the rows. */
 
 import type { Bytes } from '../../store/redis/codec.ts'
+import { type EventName, messagesOf } from '../events.ts'
 import type { ExecutionContext } from '../types.ts'
 import { hashed, isLong, Reader, readUint, sized, uint56, varint } from './encoding.ts'
 import { fail } from './failure.ts'
@@ -169,6 +170,7 @@ export class Keyspace {
   private expire(head: Head): void {
     this.context.counters.expired++
     this.remove(head)
+    this.notify('expired', head.key)
   }
 
   /** The head of a key, stored or not. A request has one such object for each key. */
@@ -222,13 +224,29 @@ export class Keyspace {
   }
 
   /** Stores a head and reports the change. A collection without members is deleted. */
-  save(head: Head): void {
-    if (head.count === 0 && head.type !== 'string' && head.type !== 'stream') {
-      return this.remove(head)
+  save(head: Head, event?: EventName): void {
+    const isEmpty = head.count === 0 && head.type !== 'string' && head.type !== 'stream'
+    if (!isEmpty && !head.isStored) {
+      this.setStored(head, true)
+      this.notify('new', head.key)
     }
-    if (!head.isStored) this.setStored(head, true)
+    if (event !== undefined) this.notify(event, head.key)
+    if (isEmpty) return this.delete(head)
     this.write(head)
     this.reportChange(head.key)
+  }
+
+  /** Like `remove`, with the event `del`. */
+  delete(head: Head): void {
+    if (head.isStored) this.notify('del', head.key)
+    this.remove(head)
+  }
+
+  /** Publishes a keyspace event, if the app has asked for its class. */
+  notify(event: EventName, key: Bytes): void {
+    const { eventFlags } = this.app.totals
+    if (eventFlags === 0) return
+    for (const one of messagesOf(eventFlags, this.number, event, key)) this.context.announce(...one)
   }
 
   remove(head: Head): void {
@@ -246,6 +264,15 @@ export class Keyspace {
   replace(key: Bytes, type: KeyType): Head {
     this.remove(this.load(key))
     return this.open(key, type)
+  }
+
+  /** Replaces a key of any type by what `fill` saves. Without a result, the key is deleted. */
+  storeResult(key: Bytes, type: KeyType, event: EventName, fill: (head: Head) => void): void {
+    const head = this.overwrite(key, type)
+    head.deadline = 0
+    fill(head)
+    if (head.count === 0) this.delete(head)
+    else this.notify(event, key)
   }
 
   reportChange(key: Bytes): void {

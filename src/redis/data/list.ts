@@ -1,4 +1,5 @@
 import type { Bytes } from '../../store/redis/codec.ts'
+import type { EventName } from '../events.ts'
 import { pack, readUint, uint56, unpack } from './encoding.ts'
 import type { Head, Keyspace } from './keyspace.ts'
 import type { OrderedRows } from './ordered-rows.ts'
@@ -201,8 +202,8 @@ export class List {
     return { cursor: 0, items }
   }
 
-  save(): void {
+  save(event?: EventName): void {
     this.head.data = uint56(this.left) + uint56(this.right)
-    this.db.save(this.head)
+    this.db.save(this.head, event)
   }
 }

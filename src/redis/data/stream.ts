@@ -1,4 +1,5 @@
 import type { Bytes } from '../../store/redis/codec.ts'
+import type { EventName } from '../events.ts'
 import {
   pack,
   Reader,
@@ -100,12 +101,16 @@ export class Stream {
     return this.head.isStored
   }
 
-  save(): void {
+  notify(event: EventName): void {
+    this.db.notify(event, this.head.key)
+  }
+
+  save(event?: EventName): void {
     // The id is given now, because the rows of groups are written without the head.
     this.db.membersOf(this.head)
     const deleted = this.largestDeletedId === 0n ? '' : encodeId(this.largestDeletedId)
     this.head.data = encodeId(this.lastId) + varint(this.entriesAdded) + deleted
-    this.db.save(this.head)
+    this.db.save(this.head, event)
   }
 
   private get rows(): OrderedRows {

@@ -1,4 +1,5 @@
 import type { Bytes } from '../../store/redis/codec.ts'
+import type { EventName } from '../events.ts'
 import { uint32 } from './encoding.ts'
 import { type Head, isPaged, type Keyspace, longestInlineString } from './keyspace.ts'
 import { pageBytes, pagedMark } from './pages.ts'
@@ -76,7 +77,12 @@ export class StringEditor {
   }
 
   /** Must follow changes, and ends the use of the editor. */
-  save(): void {
+  save(event?: EventName): void {
+    this.store()
+    if (event !== undefined) this.db.notify(event, this.head.key)
+  }
+
+  private store(): void {
     const { db, head, size } = this
     if (this.whole !== undefined) {
       if (size <= longestInlineString) return db.writeString(head.key, this.read(0, size))

@@ -11,6 +11,7 @@ export class Answers {
   /** By stream. */
   #logged = new Map<number, Bytes>()
   #direct = new Map<number, Bytes>()
+  #events: Bytes = ''
 
   constructor(queues: AppQueues) {
     this.#queues = queues
@@ -24,6 +25,18 @@ export class Answers {
     if (!this.#queues.activate(appId).countReply(stream, answer.length)) return
     const pause = { id: pauseId, isWatching: false, replies: [], publications: [], retry: [appId] }
     this.add(stream, encodeAnswer(pause), isLogged)
+  }
+
+  /** The leader publishes these itself, so that those of all nodes' clients keep their order. */
+  addEvents(events: Bytes): void {
+    this.#events += events
+    this.bytes += events.length
+  }
+
+  takeEvents(): Bytes {
+    const events = this.#events
+    this.#events = ''
+    return events
   }
 
   takeLogged(): Parcel[] {

@@ -1,6 +1,6 @@
 /** What commands see of the executor during one request. */
 
-import type { Bytes } from '../../store/redis/codec.ts'
+import { type Bytes, field } from '../../store/redis/codec.ts'
 import type { WorkLimits } from '../data/work.ts'
 import { qualifiedKey } from '../databases.ts'
 import type { ExecutionContext, ExecutionLimits, KeyCounters } from '../types.ts'
@@ -13,6 +13,9 @@ export interface ContextPorts {
   countSubscribers(appId: string, channel: Bytes, isSharded: boolean): number
 }
 
+/** Further events of one request are dropped, so that they cannot exhaust the leader's memory. */
+const eventBytesMax = 16 * 2 ** 20
+
 type Undoable = Pick<Overlay, 'mark' | 'undo'>
 
 export class RequestContext implements ExecutionContext {
@@ -24,6 +27,8 @@ export class RequestContext implements ExecutionContext {
   /** Qualified keys. A number stands for all keys of that database. */
   readonly changedKeys: (Bytes | number)[] = []
   readonly publications: Publication[] = []
+  /** Keyspace events, as the fields app, channel and message. */
+  events: Bytes = ''
   isTimeLogged = false
   readonly #overlay: Undoable
   readonly #ports: ContextPorts
@@ -71,12 +76,20 @@ export class RequestContext implements ExecutionContext {
     return this.#ports.countSubscribers(this.appId, channel, isSharded)
   }
 
+  announce(channel: Bytes, message: Bytes): void {
+    if (this.events.length > eventBytesMax) return
+    this.events += field(this.appId) + field(channel) + field(message)
+    // The events are published when the entry is committed, so there must be one.
+    this.logTime()
+  }
+
   atomically<T>(work: () => T): T {
     const { mark } = this.#overlay
     const { bytes, counters } = this.rows
     const { hits, misses, expired, writes } = counters
     const changedCount = this.changedKeys.length
     const publishedCount = this.publications.length
+    const { events } = this
     try {
       return work()
     } catch (error) {
@@ -85,6 +98,7 @@ export class RequestContext implements ExecutionContext {
       Object.assign(counters, { hits, misses, expired, writes })
       this.changedKeys.length = changedCount
       this.publications.length = publishedCount
+      this.events = events
       throw error
     }
   }

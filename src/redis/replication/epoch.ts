@@ -5,7 +5,7 @@
 import type { Member } from '../../raft/driver.ts'
 import type { Scheduler } from '../../raft/ports.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
-import { field, toBuffer, uint } from '../../store/redis/codec.ts'
+import { field, Reader, toBuffer, uint } from '../../store/redis/codec.ts'
 import type { RedisDb } from '../../store/redis/db.ts'
 import { type BatchName, noBatch, type Parcel } from '../../store/redis/entry.ts'
 import type { WorkLimits } from '../data/work.ts'
@@ -13,7 +13,7 @@ import type { ExecutionLimits, OnFault } from '../types.ts'
 import { EpochClock } from './clock.ts'
 import { InlinePasses } from './inline-passes.ts'
 import type { LongInput, LongResult } from './long/run.ts'
-import { type Channel, encodeOperation, type StreamHello } from './messages.ts'
+import { type Channel, encodeOperation, type Publication, type StreamHello } from './messages.ts'
 import type { EpochStart, InlineChanges, PassInput, PassOutput, StreamMessage } from './passes.ts'
 import type { Apps } from './rows/spaces.ts'
 
@@ -46,6 +46,7 @@ export interface EpochDeps {
   readonly apps: () => Apps
   readonly spareBytes: () => number
   readonly isUpgradePending?: () => boolean
+  readonly publish: (appId: string, publication: Publication) => void
   readonly startThread: (start: EpochStart, events: ThreadEvents) => ExecutorThread
   readonly onFault: OnFault
 }
@@ -290,7 +291,7 @@ export class Epoch {
     this.#clock.nowMs = Math.max(this.#clock.nowMs, output.nowMs)
     this.#isDue ||= output.wakeInMs === 0
     this.#setTimer(output.wakeInMs, this.#wake)
-    if (output.entry !== '') this.#propose(output.entry, output.parcels)
+    if (output.entry !== '') this.#propose(output.entry, output.parcels, output.events)
     else if (output.parcels.length > 0) this.#unconfirmed.push(output)
     this.#confirm()
     if (output.longInputs !== undefined && !this.#isOver) {
@@ -300,7 +301,7 @@ export class Epoch {
   }
 
   /** An entry that takes effect also proves that the epoch was current when the pass ran. */
-  #propose(entry: Bytes, parcels: readonly Parcel[]): void {
+  #propose(entry: Bytes, parcels: readonly Parcel[], events: Bytes = ''): void {
     const { member, scheduler } = this.#deps
     const bytes = entry.length
     this.#committingCount += 1
@@ -313,6 +314,7 @@ export class Epoch {
         if (--this.#committingCount === 0) this.#endPause()
         this.#release()
         this.#send(parcels)
+        if (events !== '') this.#publish(events)
         // Clients that were just answered can join the next pass if their sockets are read first.
         if (this.#hasWork) scheduler.soon(() => scheduler.soon(this.#pumpSafely))
       }),
@@ -340,6 +342,13 @@ export class Epoch {
     const { epoch, sequence } = this.#deps.db.position
     while (epoch === this.number && (this.#held[0]?.sequence ?? Infinity) <= sequence) {
       this.#send(this.#held.shift()?.parcels ?? [])
+    }
+  }
+
+  #publish(events: Bytes): void {
+    for (const reader = new Reader(events); reader.hasMore;) {
+      const [appId, channel, message] = [reader.field(), reader.field(), reader.field()]
+      this.#deps.publish(appId, { channel, message, isSharded: false })
     }
   }
 

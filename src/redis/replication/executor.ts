@@ -287,7 +287,8 @@ export class Executor {
     const longInputs = this.#long.takeInputs(this.#limits)
     const { sequence } = overlay
     const isIdle = !hasWork && !this.#long.blocksAnyApp
-    return { entry, sequence, nowMs: this.#clock.nowMs, parcels, wakeInMs, isIdle, longInputs }
+    const output = { entry, sequence, parcels, wakeInMs, isIdle, longInputs }
+    return { ...output, nowMs: this.#clock.nowMs, events: this.#answers.takeEvents() }
   }
 
   /**
@@ -406,6 +407,7 @@ export class Executor {
     }
     this.#spaces.touch(rows)
     this.#isTimeLogged ||= context.isTimeLogged
+    this.#answers.addEvents(context.events)
     for (const key of context.changedKeys) this.#interests.changed(appId, key)
     return { outcome: explainFullDisk(outcome, context), publications: context.publications }
   }

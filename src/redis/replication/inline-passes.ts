@@ -155,6 +155,7 @@ function runRequest(context: RequestContext, request: Request, protocol: Protoco
   const reply = replyTo(request.command, app.selected, protocol)
   // The blocked readers of its groups must get their error now.
   if (app.selected.hasDroppedStream) leaveToExecutor()
+  if (context.events !== '') leaveToExecutor()
   app.finish()
   return reply.length > replyBytesMax ? leaveToExecutor() : reply
 }

@@ -30,7 +30,7 @@ export interface RedisKeysDeps
   /** Rows of any other app or generation are removed. */
   readonly apps: () => Apps
   readonly isUpgradePending: () => boolean
-  /** Delivers a message of a script or transaction, on the client's node, after the commit. */
+  /** Delivers a keyspace event, or a message of a script or transaction, after the commit. */
   readonly publish: (appId: string, channel: Bytes, message: Bytes, isSharded: boolean) => void
 }
 

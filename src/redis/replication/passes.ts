@@ -75,6 +75,8 @@ export interface PassOutput {
   readonly nowMs: number
   /** Answers that are not in the entry. They may depend on every entry up to `sequence`. */
   readonly parcels: readonly Parcel[]
+  /** See `RequestContext`. They are published once the entry is committed. */
+  readonly events?: Bytes
   /** When the next pass is due even without messages. */
   readonly wakeInMs: number
   /** No batch or long request is left, so the event loop may run the next pass itself. */

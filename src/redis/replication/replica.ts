@@ -8,7 +8,7 @@ import { Sessions, type SessionsDeps } from './sessions.ts'
 export interface ReplicaDeps
   extends LeaderDeps,
     Pick<LocalReadsDeps, 'runTask' | 'hasRoom' | 'isDamaged'>,
-    Pick<SessionsDeps, 'newStream' | 'publish' | 'whenRoom'> {
+    Pick<SessionsDeps, 'newStream' | 'whenRoom'> {
   readonly member: LeaderDeps['member'] & LocalReadsDeps['member'] & Pick<Member, 'sendCommitIndex'>
   readonly connectToPeer: (nodeId: number, back: Channel) => Channel
 }

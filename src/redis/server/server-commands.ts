@@ -2,7 +2,8 @@
 
 import { version } from '../../base/version.ts'
 import { type CommandInfo, commandTable } from '../command-table.ts'
-import { databaseCount } from '../databases.ts'
+import { databaseCount, upgradeAdvice } from '../databases.ts'
+import { eventsSetting, formatEventFlags, parseEventFlags } from '../events.ts'
 import { matchesGlob } from '../glob.ts'
 import {
   formatInfo,
@@ -78,7 +79,8 @@ async function info(client: Client, args: Args): Promise<Reply> {
   return verbatim(formatInfo(infoSections(client, leader), names))
 }
 
-function getConfig({ server: { config } }: Client, patterns: Args): Reply {
+function getConfig({ server, appId }: Client, patterns: Args): Reply {
+  const { config } = server
   const settings: InfoFields = {
     appendfsync: 'always',
     appendonly: 'yes',
@@ -86,7 +88,7 @@ function getConfig({ server: { config } }: Client, patterns: Args): Reply {
     maxclients: config.connections,
     maxmemory: config.appBytes,
     'maxmemory-policy': 'noeviction',
-    'notify-keyspace-events': '',
+    [eventsSetting]: formatEventFlags(server.totals(appId).eventFlags),
     'proto-max-bulk-len': config.valueBytes,
     save: '',
     timeout: 0,
@@ -98,16 +100,38 @@ function getConfig({ server: { config } }: Client, patterns: Args): Reply {
   return map(found.flat().map(String))
 }
 
+function configError(name: string, reason: string): Reply {
+  const related = `possibly related to argument '${name.slice(0, 128)}'`
+  return error(`ERR CONFIG SET failed (${related}) - ${reason}`)
+}
+
 /** Settings that only tune Redis's memory layout are accepted; no command can observe them. */
-function setConfig(_: Client, args: Args): Reply {
+function setConfig(client: Client, args: Args): Reply | Promise<Reply> {
   if (args.length % 2 === 1) return arityError('config|set')
   const layout = /^((hash|list|set|zset)-max-|list-compress-depth$|stream-node-max-)/i
-  const [name] = inPairs(args).find(([name]) => !layout.test(name)) ?? []
-  if (name === undefined) return ok
-  return error(
-    `ERR CONFIG SET failed (possibly related to argument '${name.slice(0, 128)}') - ` +
-      "can't set immutable config; the server is configured by its FND_REDIS_ variables",
-  )
+  const settings = inPairs(args).filter(([name]) => !layout.test(name))
+  const [other] = settings.find(([name]) => name.toLowerCase() !== eventsSetting) ?? []
+  if (other !== undefined) {
+    const reason = 'the server is configured by its FND_REDIS_ variables'
+    return configError(other, `can't set immutable config; ${reason}`)
+  }
+  const [, flags] = settings.at(-1) ?? []
+  return flags === undefined ? ok : setEvents(client, flags)
+}
+
+async function setEvents({ server, appId }: Client, text: string): Promise<Reply> {
+  const flags = parseEventFlags(text)
+  if (typeof flags === 'string') return configError(eventsSetting, flags)
+  if (server.isUpgradePending) {
+    return flags === 0 ? ok : configError(eventsSetting, `keyspace events need ${upgradeAdvice}`)
+  }
+  const session = server.session(appId)
+  try {
+    const [reply = ''] = await session.execute([{ command: ['fnd.events', text] }], 2)
+    return reply.startsWith('-') ? error(reply.slice(1, -2)) : ok
+  } finally {
+    session.close()
+  }
 }
 
 /** The connection runs these itself. */

@@ -116,6 +116,7 @@ export class MemoryRedis implements ExecutionContext {
   keyChanged = (_database: number, key: Bytes) => void this.changed.push(key)
   allKeysChanged = () => void this.changed.push('*')
   publish = (channel: Bytes, message: Bytes) => this.published.push(`${channel} ${message}`) * 0
+  announce = this.publish
 
   atomically<T>(work: () => T): T {
     const published = this.published.length

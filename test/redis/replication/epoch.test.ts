@@ -32,6 +32,7 @@ function openEpoch() {
     passBytes: 1024,
     trialWork,
     apps: () => new Map(),
+    publish: () => {},
     spareBytes: () => 0,
     onFault: reportError,
     startThread: (_, events) => {

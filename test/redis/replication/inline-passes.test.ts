@@ -71,6 +71,7 @@ function openLeader({ allowsInline = true, appBytes = limits.appBytes } = {}) {
     passBytes: 512 * 1024,
     trialWork: { ...trialWork, writtenRows: 500 },
     apps: () => apps,
+    publish: () => {},
     spareBytes: () => world.spareBytes,
   }
   const epoch = new Epoch(deps, () => {})

@@ -99,3 +99,28 @@ test('channels belong to no database', async () => {
   expect(await publisher.call('SELECT 2', 'PUBLISH news hello')).toBe(`${ok}:1\r\n`)
   await until(() => subscriber.received.includes('hello'))
 })
+
+test('keyspace events name their database, and come only from what was committed', async () => {
+  await using service = await openService()
+  const [subscriber, client] = [await service.connect('a'), await service.connect('a')]
+  subscriber.send('PSUBSCRIBE __keyevent@*')
+  await until(() => subscriber.received.includes('psubscribe'))
+  await client.call('SET before v')
+  for (const flags of ['Em', 'E?']) {
+    expect(await client.call(`CONFIG SET notify-keyspace-events ${flags}`)).toStartWith('-ERR')
+  }
+  const set = await client.call('CONFIG SET notify-keyspace-events EA', 'CONFIG GET notify-*')
+  expect(set).toEndWith(bulk('AE'))
+  const stopped = "redis.call('set', 'undone', 1) while true do end"
+  const members = Array.from({ length: 13_000 }, (_, at) => String(at))
+  await client.call('SELECT 2', 'SET k v')
+  await client.call(['EVAL', stopped, '0'], ['SADD', 'long', ...members], 'PEXPIRE k 20')
+  await until(() => subscriber.received.includes('expired'))
+  const events = subscriber.received.matchAll(/__keyevent@(\d+)__:(\w+)\r\n.*\r\n(\w+)/g)
+  expect(Array.from(events, match => match.slice(1).join(' '))).toEqual([
+    '2 set k',
+    '2 sadd long',
+    '2 expire k',
+    '2 expired k',
+  ])
+})

@@ -1,5 +1,7 @@
 /** Random commands get the same replies from fnd's families and from `redis-server`. */
+
 import { afterAll, beforeAll, expect, test } from 'bun:test'
+import type { Socket } from 'node:net'
 import { sweep } from '../../../src/redis/execute.ts'
 import type { Args, Protocol } from '../../../src/redis/types.ts'
 import { hasHiddenRows, MemoryRedis, type Value } from '../../redis/commands/memory.ts'
@@ -134,6 +136,22 @@ function generate(dice: Dice, family: string): Args {
   return args
 }
 
+/** Returns the keyspace events of each command, which end with a message on the channel `mark`. */
+async function eventsOf(subscriber: Socket): Promise<string[][]> {
+  const events: string[][] = [[]]
+  const isEnd = (value: Value) => Array.isArray(value) && value[2] === 'end'
+  for (const value of await peer.send([], subscriber, isEnd)) {
+    const [, , channel, message] = value as string[]
+    if (channel === 'mark') events.push([])
+    else events.at(-1)?.push(`${channel} ${message}`)
+  }
+  subscriber.destroy()
+  return events
+}
+
+/** Redis 7.0 creates a consumer only once it gets an entry. */
+const isCompared = (event: string) => !peer.isVersion70 || !event.includes('consumer')
+
 const brief = (args: Args) => args.join(' ').replaceAll(long, '<long>').slice(0, 300)
 
 /** Returns after how many commands a key had hidden rows. */
@@ -145,27 +163,44 @@ async function compare(name: string, removedMembers: number): Promise<number> {
     const redis = new MemoryRedis()
     redis.nowMs = Date.now()
     redis.work = { ...redis.work, removedMembers }
-    await peer.send([['flushall'], ['hello', String(protocol)]])
+    redis.run('fnd.events KEAn')
+    const setEvents = ['config', 'set', 'notify-keyspace-events', 'KEAn']
+    await peer.send([['flushall'], ['hello', String(protocol)], setEvents])
+    const subscriber = await peer.connect()
+    await peer.send([['psubscribe', '*']], subscriber)
+    const received = eventsOf(subscriber)
     const commands = dice.times(1500, () => generate(dice, families[name] ?? ''))
     const databases = dice.times(commands.length / 50, () => dice.pick([0, 1, 15]))
     const databaseAt = (index: number) => databases[Math.floor(index / 50)] as number
     // Within a transaction, blocking commands answer at once.
     const replies = await peer.send(
-      commands.flatMap((args, at) => [['select', `${databaseAt(at)}`], ['multi'], args, ['exec']]),
+      commands.flatMap((args, at) => [
+        ['select', `${databaseAt(at)}`],
+        ['multi'],
+        args,
+        ['exec'],
+        ['publish', 'mark', ''],
+      ]),
     )
+    await peer.send([['publish', 'end', '']])
+    const events = await received
     commands.forEach((args, index) => {
-      const [queued, executed] = [replies[4 * index + 2], replies[4 * index + 3]]
+      const [queued, executed] = [replies[5 * index + 2], replies[5 * index + 3]]
       redis.database = databaseAt(index)
       const theirs = (Array.isArray(executed) ? executed[0] : queued) as Value
       const ours = (redis.send({ transaction: [args] }, protocol) as [Value])[0]
       const command = `round ${round}, command ${index}: ${brief(args)}`
-      const [got, expected] = [ours, theirs].map(reply => JSON.stringify(normalize(args, reply)))
+      const got = JSON.stringify([
+        normalize(args, ours),
+        redis.published.splice(0).filter(isCompared),
+      ])
+      const expected = JSON.stringify([normalize(args, theirs), events[index]?.filter(isCompared)])
       if (got !== expected) throw new Error(`${command}\nfnd:   ${got}\nRedis: ${expected}`)
       if (!hasHiddenRows(redis.rows.values)) return
       withHiddenRows++
       if (dice.below(10) === 0) sweep(redis, 1 + dice.below(40))
     })
-    await peer.send([['select', '0']])
+    await peer.send([['select', '0'], setEvents.with(3, '')])
     for (redis.database of [0, 1, 15]) redis.run('del', ...(redis.run('keys *') as string[]), 'x')
     redis.sweepAll()
     expect([...redis.rows.values.keys()]).toEqual(['n'])

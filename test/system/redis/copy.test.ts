@@ -129,6 +129,9 @@ test('each database keeps its number in an import, an export and a restore', asy
   expect(await user.fails(`redis import all ${source} --match same`)).toContain(
     '3 keys of the source, such as "same", "same" in database 1, "same" in database 15',
   )
+  const connect = async (app: string) => TestClient.open((await user.ok(`redis url ${app}`)).trim())
+  using all = await connect('all')
+  await all.call('CONFIG', 'SET', 'notify-keyspace-events', 'Ex')
   await user.ok('backup all.backup')
   expect(await user.ok('restore all.backup --app all --as copy')).toContain('15 Redis keys')
   await user.ok('redis export copy first')
@@ -136,7 +139,7 @@ test('each database keeps its number in an import, an export and a restore', asy
   await user.ok('redis export again second')
 
   await user.ok(`redis import one ${source.replace(' ', '/15 ')}`)
-  using one = await TestClient.open((await user.ok('redis url one')).trim())
+  using one = await connect('one')
   expect(await one.pipeline('GET same', 'INFO keyspace')).toEqual([
     'last',
     '# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\n',
@@ -149,6 +152,10 @@ test('each database keeps its number in an import, an export and a restore', asy
   expect(await inEach()).toEqual(expected)
   await user.ok('redis flush all --yes')
   expect(await user.json('redis info all')).toMatchObject({ keys: 0 })
+  using copy = await connect('copy')
+  for (const client of [all, copy]) {
+    expect(await client.call('CONFIG', 'GET', 'notify-*')).toEqual(['notify-keyspace-events', 'xE'])
+  }
 })
 
 test('the route runs nothing of a body that has a bad command', async () => {

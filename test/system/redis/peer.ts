@@ -36,7 +36,12 @@ export class Peer {
     return (await until(tryConnect, 'redis-server listens')).setEncoding('latin1')
   }
 
-  send(commands: readonly Args[], socket = this.socket as Socket): Promise<Value[]> {
+  /** Returns a reply for each command, or all values up to the one that `isLast` accepts. */
+  send(
+    commands: readonly Args[],
+    socket = this.socket as Socket,
+    isLast?: (value: Value) => boolean,
+  ): Promise<Value[]> {
     const bulks = (args: Args) => args.map(arg => `$${arg.length}\r\n${arg}\r\n`).join('')
     socket.write(commands.map(args => `*${args.length}\r\n${bulks(args)}`).join(''), 'latin1')
     return new Promise((resolve, reject) => {
@@ -49,7 +54,7 @@ export class Peer {
           values.push(next[0])
           text = text.slice(next[1])
         }
-        if (values.length < commands.length) return
+        if (isLast ? !isLast(values.at(-1) ?? null) : values.length < commands.length) return
         socket.off('data', onData).off('close', onClose)
         resolve(values)
       }

@@ -7,6 +7,7 @@ import { until } from '../../until.ts'
 import { binaryOf, lastRelease } from './releases.ts'
 
 const refusal = expect.stringMatching(/^-ERR databases other than 0 need a newer fnd/)
+const enableEvents = ['CONFIG', 'SET', 'notify-keyspace-events', 'Ex']
 
 async function connect(node: Fnd): Promise<TestClient> {
   return TestClient.open((await cli(node, 'redis', 'url', 'shop')).stdout.trim())
@@ -31,6 +32,7 @@ test('a client of database 1 never works on database 0, and goes on after the up
       expect.stringMatching(/^-EXECABORT/),
       expect.stringMatching(/^-ERR/),
     ])
+    expect(await plain.call(...enableEvents)).toContain('need a newer fnd')
     expect(await plain.pipeline('SET new 1', 'GET session')).toEqual(['OK', 's'])
   }
   await checkMixed()
@@ -51,7 +53,9 @@ test('a client of database 1 never works on database 0, and goes on after the up
   expect(await plain.call('MOVE', 'jobs', '2')).toBe(1)
   expect(await cache.pipeline('KEYS *', 'FLUSHDB')).toEqual([['page'], 'OK'])
 
-  // A waiter keeps its database when the leader changes.
+  expect(await plain.call(...enableEvents)).toBe('OK')
+
+  // A waiter keeps its database, and the app its events, when the leader changes.
   const leader = await leaderOf(cluster.nodes)
   const follower = cluster.nodes.find(node => node !== leader) as Fnd
   using worker = await connect(follower)
@@ -64,4 +68,7 @@ test('a client of database 1 never works on database 0, and goes on after the up
   expect(await worker.take(1)).toEqual([[['s', [['2-0', ['f', 'three']]]]]])
   const replies = await reader.pipeline('SELECT 0', 'GET session', 'SELECT 2', 'LRANGE jobs 0 -1')
   expect(replies).toEqual(['OK', 's', 'OK', ['a', 'b']])
+  await worker.pipeline('SUBSCRIBE __keyevent@2__:expired')
+  await reader.call('PEXPIRE', 'jobs', '50')
+  expect(await worker.take(1)).toEqual([['message', '__keyevent@2__:expired', 'jobs']])
 }, 600_000)

@@ -9,11 +9,12 @@ import { countOf } from '../../../base/format.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
 import { storedHashesOf } from '../../../model/images/stored-image.ts'
 import { restoringSetting } from '../../../model/settings/settings.ts'
+import { databasesSince } from '../../../redis/databases.ts'
 import { copyTree } from '../../../store/bundles/trees/frames.ts'
 import type { Trees } from '../../../store/bundles/trees/trees.ts'
 import { openAppKeys } from '../../apps/redis-copy/app-keys.ts'
-import { planCopies, runCopy } from '../../apps/redis-copy/reporting.ts'
-import { type OpenDatabase, ReplyReader } from '../../apps/redis-copy/resp.ts'
+import { planCopies, rethrowForUser, runCopy } from '../../apps/redis-copy/reporting.ts'
+import { ErrorReply, type OpenDatabase, ReplyReader, textOf } from '../../apps/redis-copy/resp.ts'
 import { Source } from '../../apps/redis-copy/source.ts'
 import { changeAndFollow } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
@@ -127,10 +128,17 @@ async function replaceKeys(
         session.terminal.note(`cannot restore the key ${key}: ${reason}`)
     },
   })
+  if (client.clusterVersion >= databasesSince) await copyEventFlags(sides.from, sides.to)
   if (failures === 0) return copied
   throw new CliError('failed', `${countOf(failures, 'Redis key')} could not be restored`, {
     hint: `give the nodes the original's FND_REDIS_ limits, or go on without those keys: fnd apps update ${app.name} --annotation ${restoringSetting}=`,
   })
+}
+
+async function copyEventFlags(from: OpenDatabase, to: OpenDatabase): Promise<void> {
+  const [flags] = await (await from(0))([['FND.EVENTS']])
+  const [reply] = await (await to(0))([['FND.EVENTS', textOf(flags)]])
+  if (reply instanceof ErrorReply) rethrowForUser(reply)
 }
 
 function databasesOf(keys: SavedKeys): OpenDatabase {

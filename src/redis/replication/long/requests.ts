@@ -280,6 +280,7 @@ export class LongRequests {
     this.#uncommitted.delete(appId)
     Object.assign(space.counters, output.counters)
     if (output.isTimeLogged) logTime()
+    this.#deps.answers.addEvents(output.events)
     if (change.count === 0) return
     change.commit()
     this.#lastSliceCounts.set(appId, change.count)

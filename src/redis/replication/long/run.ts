@@ -47,6 +47,7 @@ export interface LongOutput {
   readonly changedKeys: ArrayBuffer
   /** The databases in which all keys have changed. */
   readonly changedDatabases: readonly number[]
+  readonly events: Bytes
   readonly isTimeLogged: boolean
   /** The app's size with the effects. */
   readonly usedBytes: number
@@ -103,6 +104,7 @@ function computeOutput(input: LongInput, ports: LongPorts, engines: ScriptEngine
       changedKeys.map(key => (typeof key === 'string' ? field(key) : '')).join(''),
     ),
     changedDatabases: changedKeys.filter(key => typeof key === 'number'),
+    events: context.events,
     isTimeLogged,
     usedBytes: rows.bytes,
     counters: rows.counters,

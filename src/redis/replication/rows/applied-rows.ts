@@ -84,6 +84,7 @@ export class AppliedRows implements Rows, ExecutionContext {
   readonly keyChanged = leaveToExecutor
   readonly allKeysChanged = leaveToExecutor
   readonly logTime = leaveToExecutor
+  readonly announce = leaveToExecutor
   readonly publish = leaveToExecutor
   readonly atomically = leaveToExecutor
   readonly #db: RedisDb

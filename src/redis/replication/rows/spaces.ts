@@ -3,9 +3,12 @@
  * its number. Flushing, disabling or deleting an app abandons its space at once; the rows are then
  * removed in slices. Rows that begin with a zero byte describe the spaces.
  */
+
 import { assert } from '../../../base/errors.ts'
+import { isDamageError } from '../../../store/damage/damage.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import { Reader, uint } from '../../../store/redis/codec.ts'
+import { decodeTotals, encodeTotals, totalsRow } from '../../data/totals.ts'
 import type { KeyCounters, Rows } from '../../types.ts'
 
 /** The generation of each app that has Redis enabled. */
@@ -107,6 +110,16 @@ export class Space implements Rows {
   }
 }
 
+function eventFlagsOf(space: Space | undefined): number {
+  try {
+    return decodeTotals(space?.get(totalsRow)).eventFlags
+  } catch (cause) {
+    // A flush is a remedy for damaged rows, so it must not depend on them.
+    if (isDamageError(cause)) return 0
+    throw cause
+  }
+}
+
 export class Spaces {
   readonly #rows: Rows
   /** By the key of their row. */
@@ -137,7 +150,7 @@ export class Spaces {
     this.#byApp = new Map()
     for (const [appId, generation] of apps) {
       const key = spaceKey(appId, generation)
-      const space = this.#all.get(key) ?? new Space(this.#rows, key, ++this.#lastNumber, undefined)
+      const space = this.#all.get(key) ?? this.#create(appId, key)
       this.#all.set(key, space)
       space.counters.id = `${this.#epoch}-${generation}`
       this.#byApp.set(appId, space)
@@ -145,6 +158,16 @@ export class Spaces {
     const current = new Set(this.#byApp.values())
     this.#abandoned = [...this.#all.values()].filter(space => !current.has(space))
     return [...before].filter(([, space]) => !current.has(space)).map(([appId]) => appId)
+  }
+
+  /** The app's subscribers stay connected during `fnd redis flush`, so their events must go on. */
+  #create(appId: string, key: Bytes): Space {
+    const space = new Space(this.#rows, key, ++this.#lastNumber, undefined)
+    const earlier = [...this.#all.values()].filter(one => one.key.startsWith(spaceKey(appId, '')))
+    const eventFlags = eventFlagsOf(earlier.sort((a, b) => b.number - a.number)[0])
+    if (eventFlags !== 0) space.put(totalsRow, encodeTotals({ ...decodeTotals(), eventFlags }))
+    this.touch(space)
+    return space
   }
 
   /** Notes that a request may have changed the space's size. */
