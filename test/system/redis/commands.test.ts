@@ -50,7 +50,8 @@ function expand(dice: Dice, part: string): string[] {
 }
 
 const anyKey = `del|unlink|exists|touch K K?; type K; rename|renamenx K K; copy K K replace?;
-  dbsize; keys P; persist K; pexpireat K A nx|xx|gt|lt?; move K D; copy K K db D replace?; swapdb D D`
+  dbsize; keys P; persist K; pexpireat K A nx|xx|gt|lt?; move K D;
+  copy K K db D replace?; swapdb D D`
 
 const families: Record<string, string> = {
   strings: `set K V|B nx|xx? get? ex,T|px,T|pxat,9100000000000|keepttl?;
@@ -58,7 +59,8 @@ const families: Record<string, string> = {
     getex K persist|ex,T|pxat,A?; setnx|getset|append K V; setex|psetex K T V; mget K K K;
     mset|msetnx K,V K,V?; incrby|decrby K B|I; getrange|substr K I I; setrange K N V;
     ttl|pttl|expiretime|pexpiretime K; expire|pexpire K T|-1 nx|xx?; set f F; incrbyfloat f F;
-    mset s M t M; lcs s t len|idx? minmatchlen,N? withmatchlen?; lpush K V; flushdb|flushdb|flushall sync?`,
+    mset s M t M; lcs s t len|idx? minmatchlen,N? withmatchlen?; lpush K V;
+    flushdb|flushdb|flushall sync?`,
   bitmaps: `setbit K O 0|1|1; getbit K O; set|append K V; setrange K N|1020|5000 V; get|strlen K;
     getrange K I|1000 I|O; bitcount K; bitcount K I|O I|O bit|byte?; bitpos K 0|1 I?;
     bitpos K 0|1 I|O I|O bit|byte?; bitop and|or|xor|not K K K?; bitfield_ro K get,W,O set,W,O,1?;

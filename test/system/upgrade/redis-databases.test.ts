@@ -13,7 +13,7 @@ async function connect(node: Fnd): Promise<TestClient> {
   return TestClient.open((await cli(node, 'redis', 'url', 'shop')).stdout.trim())
 }
 
-test('a client of database 1 never works on database 0, and goes on after the upgrade', async () => {
+test('a client of database 1 never works on database 0, and outlasts the upgrade', async () => {
   const env = { FND_ELECTION_TIMEOUT: '2s' }
   await using cluster = await LocalCluster.start(3, env, await binaryOf(lastRelease))
   const oldLeader = await leaderOf(cluster.nodes)
