@@ -126,7 +126,7 @@ async function exportAndImportKeys(): Promise<void> {
   expect(await shop.read('keys')).toEqual(shop.expected.keys)
   await operator.run(flush, { answer: 'shop' })
   expect(await shop.read('keys')).toEqual([])
-  const source = { 'rediss://user:password@cache.example:6380/1': url }
+  const source = { 'rediss://user:password@cache.example:6380': url }
   await operator.run(redis('Import').block('import', source))
   await shop.check()
 }
@@ -151,14 +151,14 @@ async function disableRedis(): Promise<void> {
   await operator.run('rm -f shop.resp')
   await operator.run(redis('Export').command('redis export'))
   await operator.run(redis('Managing it').command('redis disable'), { answer: 'shop' })
-  const source = { 'rediss://user:password@cache.example:6380/1': 'shop.resp' }
+  const source = { 'rediss://user:password@cache.example:6380': 'shop.resp' }
   await operator.run(redis('Import').block('import', source))
   await shop.check()
 }
 
 /** An import replaces or keeps the keys that the app has, and leaves its others. */
 async function importOverExistingKeys(): Promise<void> {
-  const source = { 'rediss://user:password@cache.example:6380/1': 'shop.resp' }
+  const source = { 'rediss://user:password@cache.example:6380': 'shop.resp' }
   const load = redis('Import').command('redis import', source)
   await operator.run(`rm shop.resp; ${redis('Export').command('redis export')}`)
   await shop.write()
