@@ -21,6 +21,7 @@ export const benchmarks: Readonly<Record<string, string>> = {
   'last-release': 'warm calls and cold starts, against the last release',
   log: 'appends to the Raft log',
   logs: 'writing and searching the logs of apps',
+  'lost-machine': 'the writes that a lost node costs, and the price of frequent snapshots',
   memory: 'the memory of the server and its instances',
   offsite: 'off-site backups',
   peers: 'the link between nodes',

@@ -4,6 +4,7 @@ import { Database } from 'bun:sqlite'
 import { join } from 'node:path'
 import { FndError } from '../base/errors.ts'
 import type { Packs } from '../cluster/files/packs.ts'
+import { lastOfRow } from '../model/volumes/snapshot-rows.ts'
 import { appOfVolume, type StoredSnapshot } from '../model/volumes/volume.ts'
 import type { BackupPart } from '../store/snapshot/backup.ts'
 import { lastSnapshotsSql } from '../store/state/kinds/volumes.ts'
@@ -153,7 +154,7 @@ function readVolumes(statePath: string): Choice[] {
   return query.all().map(({ id, name, last }) => ({
     id,
     name,
-    snapshot: last === null ? undefined : JSON.parse(last),
+    snapshot: last === null ? undefined : lastOfRow(JSON.parse(last)),
     isNewer: false,
   }))
 }

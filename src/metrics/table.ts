@@ -555,6 +555,11 @@ const optional = {
     help: 'Time of the last snapshot',
     labels: ['volume'],
   },
+  fnd_volume_at_risk_seconds: {
+    type: 'gauge',
+    help: 'Seconds of writes that no snapshot may have yet',
+    labels: ['volume'],
+  },
   fnd_volume_snapshot_pause_seconds: {
     type: 'gauge',
     help: 'Pause of the last snapshot',

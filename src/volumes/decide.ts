@@ -37,7 +37,7 @@ export interface LeaderFacts {
   readonly silentMs: number
   readonly isHomeActive: boolean
   readonly failsOver: boolean
-  /** For how long this node has known the row's revision. */
+  /** For how long this node has known the row's revision, or has known it to be open. */
   readonly unchangedMs: number
 }
 

@@ -27,6 +27,8 @@ export interface VolumeDisk {
   has(volume: Volume): boolean
   /** The age of the latest change that the times of the files show. */
   changedAgoMs(volume: Volume): Promise<number>
+  /** The same without a scan. Undefined unless the files are watched, and no change is reported. */
+  unchangedForMs?(volume: Volume): number | undefined
   /** Resolves when a majority has the packs. */
   capture(volume: Volume, options: CaptureOptions): Promise<Captured>
   /** Builds or updates a copy. After a failure, call `unstage`. */

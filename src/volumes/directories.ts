@@ -36,6 +36,7 @@ import {
   prefersReadingInPlace,
 } from './snapshots/capture-steps.ts'
 import { KeptWatches } from './snapshots/kept-watches.ts'
+import { Surveys } from './surveys.ts'
 
 /** The directory that a move is building here. */
 interface Staged {
@@ -66,6 +67,7 @@ export class Directories implements Disposable {
   readonly isOnBtrfs: boolean
   /** Why the last snapshot could not be read from a Btrfs snapshot, by the name of the volume. */
   readonly obstacles = new Map<string, string>()
+  readonly surveys = new Surveys(files => this.check('survey', files))
   /** Keeps new names apart from those of an earlier run, which may still be being deleted. */
   readonly #runId = crypto.randomUUID()
   readonly #packs: Packs
@@ -97,8 +99,12 @@ export class Directories implements Disposable {
     return join(this.root, id, String(epoch))
   }
 
+  filesOf(volume: Volume): string {
+    return join(this.dirOf(volume), 'files')
+  }
+
   has(volume: Volume): boolean {
-    return existsSync(join(this.dirOf(volume), 'files'))
+    return existsSync(this.filesOf(volume))
   }
 
   list(): Pick<Volume, 'id' | 'epoch'>[] {
@@ -118,7 +124,12 @@ export class Directories implements Disposable {
     this.#withSharedThread(thread => thread.call(name, ...args))
 
   async changedAgoMs(volume: Volume): Promise<number> {
-    return Date.now() - (await this.check('lastChangeMs', join(this.dirOf(volume), 'files')))
+    return Date.now() - (await this.surveys.take(this.filesOf(volume))).changedMs
+  }
+
+  unchangedForMs(volume: Volume): number | undefined {
+    const changedMs = this.surveys.changedMs(this.filesOf(volume))
+    return changedMs === undefined ? undefined : Date.now() - changedMs
   }
 
   /** Writes the packs of a snapshot on this node. */
@@ -136,15 +147,17 @@ export class Directories implements Disposable {
       const captured = this.isOnBtrfs && hasWriters && (await this.#captureOnBtrfs(volume, job))
       return captured || captureInPlace(job, reason => this.#reportFullScan(volume, reason))
     }
-    // Only periodic snapshots compact, and nobody waits for those.
-    const taking = options.compacts ? this.#withSharedThread(take) : this.#withThread(take)
-    const captured = await taking.catch(async error => {
+    // Only periodic snapshots compact or are frequent, and nobody waits for those.
+    const isPeriodic = options.compacts || options.isFrequent
+    const taking = isPeriodic ? this.#withSharedThread(take) : this.#withThread(take)
+    const { openFiles, ...captured } = await taking.catch(async error => {
       // The catalog may be damaged, and the next snapshot can do without it.
       const isSuspect =
         /^(SQLite|Syntax|Assertion)Error/.test(error.detail) && error.code !== 'disk-full'
       if (isSuspect) await rm(join(dir, 'catalog.db'), { force: true })
       throw error
     })
+    if (openFiles !== undefined) this.surveys.setOpenFiles(this.filesOf(volume), openFiles)
     // A damaged pack that the new snapshot refers to has just been rewritten, so it is intact.
     for (const hash of damaged) if (hash in captured.packs) files.damaged.markRepaired(hash)
     return captured
@@ -227,6 +240,7 @@ export class Directories implements Disposable {
   [Symbol.dispose](): void {
     this.#isClosed = true
     this.#watches[Symbol.dispose]()
+    this.surveys[Symbol.dispose]()
     for (const thread of this.#threads) thread[Symbol.dispose]()
   }
 

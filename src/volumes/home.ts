@@ -42,14 +42,17 @@ export interface HomeDeps extends VolumeDeps {
   readonly arrivals: Arrivals
   /** Limits the periodic snapshots that a node takes at a time. */
   readonly lanes: Lanes
-  /** Takes the periodic snapshots of the app's volumes that join a round of this schedule. */
-  readonly snapshotApp: (app: string, schedule: string | undefined) => Promise<void>
+  readonly appSnapshots: {
+    /** Takes the periodic snapshots of the app's volumes that join a round of this schedule. */
+    takePeriodic(app: string, schedule: string | undefined): Promise<void>
+    takeFrequent(name: string): Promise<number>
+  }
   /** Asks for `advance` to be called regularly, until `isSettled`. */
   readonly onUnsettled: () => void
 }
 
 type ExclusiveWork = 'copy' | 'removal'
-type Task = 'arrive' | 'open' | 'move' | 'switch' | 'lease' | 'snapshot'
+type Task = 'arrive' | 'open' | 'move' | 'switch' | 'lease' | 'snapshot' | 'expire'
 
 /** A longer snapshot releases its lane and continues, so that it holds up no other volume. */
 const laneMsMax = 3000
@@ -60,6 +63,8 @@ const shortRoundMs = 2000
 
 export class Home {
   readonly gate: VolumeGate
+  /** Others only read its state, because a snapshot needs the volume lock. */
+  readonly snapshots: Snapshotter
   /** The row as it was when this node became the home. */
   readonly first: Volume
   /** Why the directory cannot be used. */
@@ -69,7 +74,6 @@ export class Home {
   readonly #volumeLock = new Serial()
   readonly #tasks = new Set<Task>()
   readonly #switching: Switching
-  readonly #snapshotter: Snapshotter
   /** The periodic snapshots that are running, or waiting for the lock. */
   #periodicCount = 0
   /** Suspends periodic snapshots, which could displace the one that a move's target unpacks. */
@@ -90,7 +94,7 @@ export class Home {
     })
     this.#switching = new Switching(first.name, this.gate, deps.users, () => this.#now())
     const current = (): Volume => this.#current()
-    this.#snapshotter = new Snapshotter({ ...deps, gate: this.gate, current }, first)
+    this.snapshots = new Snapshotter({ ...deps, gate: this.gate, current }, first)
   }
 
   /** The volume's present row, or undefined once the epoch is over. */
@@ -118,9 +122,9 @@ export class Home {
     return volume === undefined || isFenced(volume, this.#confirmedAgoMs())
   }
 
-  /** Whether only the next snapshot is left to wait for. Valid after `advance`. */
+  /** Whether only a snapshot is left to wait for, which is not imminent. Valid after `advance`. */
   get isSettled(): boolean {
-    return this.#tasks.size === 0 && this.mayWrite
+    return this.#tasks.size === 0 && this.mayWrite && !this.snapshots.isDueSoon
   }
 
   /** Whether the gate knows all writers, including containers that have outlived fnd. */
@@ -138,40 +142,15 @@ export class Home {
     return this.#switching.dockerFailure
   }
 
-  /** For how long writes may have gone without a snapshot. */
-  get atRiskMs(): number {
-    return this.#snapshotter.atRiskMs
-  }
-
-  /** Whether writes have waited for a snapshot long enough to deserve a warning. */
-  get isSnapshotOverdue(): boolean {
-    return this.#snapshotter.isOverdue
-  }
-
-  /** Set if the last snapshot froze the writers long enough to deserve a warning. */
-  get longPause(): Snapshotter['longPause'] {
-    return this.#snapshotter.longPause
-  }
-
-  /** For how long periodic snapshots are still postponed because of the last pause. */
-  get restMs(): number {
-    return this.#snapshotter.restMs
-  }
-
-  /** Why the last snapshot failed. */
-  get snapshotFailure(): string | undefined {
-    return this.#snapshotter.failure
-  }
-
   /** Whether the volume takes part when a periodic snapshot of its app is due. */
   joinsPeriodicSnapshot(schedule: string | undefined): boolean {
     const mayChange = this.gate.wasUsed || this.#deps.users.versionsOf(this.first.name).size > 0
     const isBusy = this.#isStaging || this.#periodicCount > 0
-    return this.mayWrite && mayChange && !isBusy && this.#snapshotter.joins(schedule)
+    return this.mayWrite && mayChange && !isBusy && this.snapshots.joins(schedule)
   }
 
   get #isSnapshotDue(): boolean {
-    return this.#snapshotter.isDue && !this.#isStaging && this.#periodicCount === 0
+    return this.snapshots.isDue && !this.#isStaging && this.#periodicCount === 0
   }
 
   /**
@@ -184,8 +163,7 @@ export class Home {
     if (this.isFenced) gate.kill(closeReasons.lost)
     if (volume === undefined || this.#state !== 'active') return
     const { name, phase } = volume
-    if (phase === 'arriving' || !this.#snapshotter.mayHaveUnsavedWrites)
-      this.#snapshotter.markSaved()
+    if (phase === 'arriving' || !this.snapshots.mayHaveUnsavedWrites) this.snapshots.markSaved()
     if (phase === 'arriving') return this.#start('arrive', () => this.#arrive(volume))
     this.problem = disk.has(volume) ? undefined : 'its directory is missing'
     if (this.problem) gate.kill(closeReasons.missing)
@@ -197,21 +175,33 @@ export class Home {
     }
     const lease = nextLease(volume, users.settingsOf(name).failsOver)
     if (lease) this.#start('lease', () => this.#changeLease(volume, lease))
+    this.#advanceSnapshots()
+  }
+
+  #advanceSnapshots(): void {
+    const { snapshots } = this
+    snapshots.checkWatch()
     if (this.#isSnapshotDue) this.#start('snapshot', () => this.#snapshotInLane())
+    else if (snapshots.mayHaveExpired)
+      this.#start('expire', () => this.#volumeLock.run(() => snapshots.dropExpired()))
   }
 
   /** Resolves when a majority has all that was written before the call. */
   snapshot(reason: SnapshotReason, group?: SnapshotGroup): Promise<VolumeSnapshot> {
     return this.#volumeLock.run(() =>
-      this.#snapshot(reason, { compacts: this.#snapshotter.shouldCompact(reason), group }),
+      this.#snapshot(reason, { compacts: this.snapshots.shouldCompact(reason), group }),
     )
   }
 
-  /** Like `snapshot`, but always compacts, and no other periodic one starts until it has ended. */
-  async snapshotPeriodically(group?: SnapshotGroup): Promise<VolumeSnapshot> {
+  /** Like `snapshot`, for a round of this schedule. No other periodic one starts meanwhile. */
+  async snapshotPeriodically(group?: SnapshotGroup, schedule?: string): Promise<VolumeSnapshot> {
+    const isFrequent = schedule === undefined && this.snapshots.followsWrites
+    const compacts = !isFrequent || this.snapshots.shouldCompact(routine)
     this.#periodicCount += 1
     try {
-      return await this.#volumeLock.run(() => this.#snapshot(routine, { compacts: true, group }))
+      return await this.#volumeLock.run(() =>
+        this.#snapshot(routine, { compacts, group, isFrequent }),
+      )
     } finally {
       this.#periodicCount -= 1
     }
@@ -302,7 +292,7 @@ export class Home {
         await this.#closeFor('release', names)
         runningCommands.add(names)
         // The deploy keeps only the snapshot from before the command.
-        releasedVersions.set(names[0], this.snapshotFailure ? undefined : version)
+        releasedVersions.set(names[0], this.snapshots.failure ? undefined : version)
       })
       const result = await task()
       await this.#volumeLock.run(() => this.#snapshot(routine)).catch(ignoreOperational)
@@ -456,11 +446,15 @@ export class Home {
   }
 
   async #snapshotIfChanged(): Promise<void> {
-    await this.#volumeLock.run(() => this.#snapshotter.postponeIfNeedless())
-    // The frequent attempts after a failure must not pause the rest of the app each time.
-    if (this.#isSnapshotDue && !this.snapshotFailure)
-      await this.#deps.snapshotApp(appOfVolume(this.first.name), this.#snapshotter.schedule)
-    if (this.#isSnapshotDue && this.mayWrite) await this.snapshotPeriodically()
+    await this.#volumeLock.run(() => this.snapshots.postponeIfNeedless())
+    if (!this.#isSnapshotDue) return
+    const [{ appSnapshots }, { snapshots }] = [this.#deps, this]
+    const { name } = this.first
+    if (!snapshots.isIntervalOver) return snapshots.postpone(await appSnapshots.takeFrequent(name))
+    // The repeated attempts after a failure must not pause the rest of the app each time.
+    if (!snapshots.failure) await appSnapshots.takePeriodic(appOfVolume(name), snapshots.schedule)
+    if (this.#isSnapshotDue && snapshots.isIntervalOver && this.mayWrite)
+      await this.snapshotPeriodically()
   }
 
   async #snapshot(reason: SnapshotReason, options: SnapshotOptions = {}): Promise<VolumeSnapshot> {
@@ -468,7 +462,7 @@ export class Home {
     const { phase } = this.#current()
     if (this.problem) throw new FndError('volume-unavailable', { detail: this.problem })
     if (phase === 'arriving') throw new FndError('volume-busy')
-    return this.#snapshotter.take(reason, options)
+    return this.snapshots.take(reason, options)
   }
 
   /** The volume's present row. Throws `volume-busy` once the epoch is over, which ends a task. */

@@ -120,7 +120,7 @@ export class NodeVolumes implements AsyncDisposable {
     }
     this.reclaimer = new Reclaimer(roomDeps)
     const disk = new ReclaimingDisk(roomDeps, this.reclaimer)
-    cluster.store.onTable('volumes', () => packs.trackReferences())
+    cluster.store.onTable('volume_packs', () => packs.trackReferences())
     packs.trackReferences()
     this.reconciler = resources.use(
       new VolumeReconciler({
@@ -406,7 +406,10 @@ export class NodeVolumes implements AsyncDisposable {
         ignoreOperational,
       )
       if (await withTimeout(clock, saving, lastSnapshotsMs)) return
-      const fields = { volume: home.first.name, reason: home.snapshotFailure ?? 'it took too long' }
+      const fields = {
+        volume: home.first.name,
+        reason: home.snapshots.failure ?? 'it took too long',
+      }
       this.deps.log.warn(fields, 'no last snapshot was taken; only this node has the latest writes')
     })
     for (const result of await Promise.allSettled([this.view.announceStop(), ...saveAll])) {

@@ -36,7 +36,7 @@ export class VolumeReconciler implements Disposable {
   readonly #timer: PacedTimer
   readonly #reads: SingleFlight<void>
   readonly #steps = new Map<string, Promise<void>>()
-  readonly #seen = new Map<string, { readonly revision: number; readonly atMs: number }>()
+  readonly #seen = new Map<string, { readonly state: number | 'open'; readonly atMs: number }>()
   /** Counts this node's attempts to place a volume, so that each failure tries another target. */
   #attempts = 0
   #tickedMs: number
@@ -55,7 +55,7 @@ export class VolumeReconciler implements Disposable {
       view,
       arrivals: new Arrivals(deps, view),
       lanes: new Lanes(4),
-      snapshotApp: (app, schedule) => this.appSnapshots.takePeriodic(app, schedule),
+      appSnapshots: this.appSnapshots,
       onUnsettled: () => this.#unsettle(),
     }
     this.#failover = new Failover(deps, view)
@@ -146,8 +146,10 @@ export class VolumeReconciler implements Disposable {
 
   #lead(volume: Volume, nowMs: number): void {
     const { view, users, groups, log } = this.#deps
-    const { id, name, home, revision } = volume
-    if (this.#seen.get(id)?.revision !== revision) this.#seen.set(id, { revision, atMs: nowMs })
+    const { id, name, home, revision, phase } = volume
+    // Each snapshot raises the revision, which must not put off the retry of a failed move.
+    const state = phase === 'open' ? phase : revision
+    if (this.#seen.get(id)?.state !== state) this.#seen.set(id, { state, atMs: nowMs })
     const run = (work: () => Promise<void>): void =>
       void joinOrRun(this.#steps, id, () => work().catch(ignoreOperational))
     if (groups?.groupOf(name) === undefined) {

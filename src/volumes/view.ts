@@ -8,7 +8,13 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { DirsByName } from '../model/named-volumes/layout.ts'
 import { countOn, type PlacedVolume, rankNodes } from '../model/named-volumes/placement.ts'
 import type { Node } from '../model/objects.ts'
-import type { StoredSnapshot, Volume, VolumeChange } from '../model/volumes/volume.ts'
+import { findSnapshot } from '../model/volumes/snapshot-rows.ts'
+import {
+  frequentSnapshotsSince,
+  type StoredSnapshot,
+  type Volume,
+  type VolumeChange,
+} from '../model/volumes/volume.ts'
 import type { Audit } from '../store/state/kinds/audit.ts'
 import type { Contact } from './decide.ts'
 
@@ -24,6 +30,7 @@ export class VolumeView {
   readonly #cluster: ClusterParts
   #volumes = new Map<string, Volume>()
   #nodes: readonly Node[] = []
+  #isUpgraded = false
   readonly #silentSinceMs = new Map<number, number>()
   readonly #reserved = new Map<string, number>()
   readonly #everConnected = new Set<number>()
@@ -58,7 +65,7 @@ export class VolumeView {
 
   /** Throws `FndError` if the snapshot has been dropped. */
   snapshot({ id, name }: Volume, number: number): StoredSnapshot {
-    const found = this.#cluster.state.volumeSnapshots(id).find(one => one.number === number)
+    const found = findSnapshot(this.#cluster.state.volumeSnapshots(id), number)
     if (found !== undefined) return found
     throw new FndError('volume-not-found', { detail: `${name} has no snapshot ${number}` })
   }
@@ -72,6 +79,13 @@ export class VolumeView {
       change,
       ...(audit && { audit }),
     })
+    if (!outcome.ok) throw new FndError(outcome.code)
+  }
+
+  /** Rejects with `FndError`, whose code is `volume-changed` if the row has a newer revision. */
+  async deleteSnapshots({ id, revision }: Volume, numbers: readonly number[]): Promise<void> {
+    const { state } = this.#cluster
+    const outcome = await state.propose({ type: 'volume.snapshots.delete', id, revision, numbers })
     if (!outcome.ok) throw new FndError(outcome.code)
   }
 
@@ -91,6 +105,13 @@ export class VolumeView {
 
   get nodeCount(): number {
     return this.#nodes.length
+  }
+
+  /** A single node loses its snapshots with its disk, and an older one cannot store these. */
+  get allowsFrequentSnapshots(): boolean {
+    if (this.nodeCount <= 1) return false
+    this.#isUpgraded ||= this.#cluster.state.clusterVersion() >= frequentSnapshotsSince
+    return this.#isUpgraded
   }
 
   node(id: number): Node | undefined {

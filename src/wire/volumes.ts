@@ -3,7 +3,7 @@
 import { t } from 'elysia'
 import { syncEventKinds } from '../model/named-volumes/sync-report.ts'
 import { snapshotReasons } from '../model/volumes/volume.ts'
-import { idParameter, integer, listOf, oneOf, optional, wireObject } from './fields.ts'
+import { idParameter, integer, listOf, oneOf, optional, recent, wireObject } from './fields.ts'
 import { bytes, group, type Json, json, noBody } from './route.ts'
 
 const snapshotSchema = () =>
@@ -16,6 +16,9 @@ const snapshotSchema = () =>
       copied_bytes: t.Number({ description: 'What it added to the snapshot before it.' }),
       pause_ms: t.Number({ description: 'For how long the app was frozen.' }),
       content_id: optional('A restore adds a snapshot with the same value as the restored one.'),
+      is_frequent: recent(
+        t.Boolean({ description: 'It followed a write, and most such are kept for an hour.' }),
+      ),
     },
     { title: 'VolumeSnapshot', description: 'All files of a volume at one instant.' },
   )
@@ -90,6 +93,14 @@ const volumeSchema = () =>
         }),
       ),
       last_snapshot: t.Nullable(snapshotSchema()),
+      seconds_at_risk: recent(
+        t.Nullable(
+          t.Number({
+            description:
+              'For how long writes may have gone without a snapshot. Null if its node does not say.',
+          }),
+        ),
+      ),
       storage: t.Optional(
         t.Object(
           { id: t.String(), epoch: t.Number(), directories: t.Array(t.String()) },

@@ -86,7 +86,7 @@ function openLeader(volumes: Volume[]) {
 test('slow volumes do not hold up the snapshot of another, and become overdue', async () => {
   const names = ['slow1', 'slow2', 'slow3', 'slow4', 'quick']
   using node = openLeader(names.map(name => aVolume(name, 1)))
-  const overdue = () => names.filter(name => node.homes.get(name)?.isSnapshotOverdue)
+  const overdue = () => names.filter(name => node.homes.get(name)?.snapshots.isOverdue)
   await pass(70)
   expect(node.view.get('quick')?.last?.root).toBe('new')
   expect(overdue()).toEqual([])
@@ -110,15 +110,15 @@ test('after long pauses, a snapshot is overdue once a write has waited two minut
   void home?.snapshot('manual')
   await pass(300)
   expect(node.files.snapshots).toBe(2)
-  expect(home?.isSnapshotOverdue).toBe(false)
+  expect(home?.snapshots.isOverdue).toBe(false)
   node.files.changedMs = Date.now()
   await pass(50)
-  expect(home?.isSnapshotOverdue).toBe(false)
+  expect(home?.snapshots.isOverdue).toBe(false)
   await pass(71)
-  expect([home?.isSnapshotOverdue, node.files.snapshots]).toEqual([true, 2])
-  expect(home?.restMs).toBeWithin(200_000, 300_000)
+  expect([home?.snapshots.isOverdue, node.files.snapshots]).toEqual([true, 2])
+  expect(home?.snapshots.restMs).toBeWithin(200_000, 300_000)
   await pass(260)
-  expect([home?.isSnapshotOverdue, node.files.snapshots]).toEqual([false, 3])
+  expect([home?.snapshots.isOverdue, node.files.snapshots]).toEqual([false, 3])
 })
 
 test('nothing is at risk while nothing has mounted the volume', async () => {
@@ -126,7 +126,7 @@ test('nothing is at risk while nothing has mounted the volume', async () => {
   await pass(600)
   const home = node.homes.get('a/f')
   if (home !== undefined) home.gate.wasUsed = true
-  expect(home?.atRiskMs).toBeLessThan(2000)
+  expect(home?.snapshots.atRiskMs).toBeLessThan(2000)
 })
 
 test('a home that another voter reaches stays, and that voter is asked to lead', async () => {

@@ -25,7 +25,7 @@ function historyOf(
 
 function thin(bytes: number, ...histories: History[]): number[] {
   const facts = { histories, canFree: (hash: string) => hash !== 'busy', nowMs: 10 * minuteMs }
-  return planThinning(facts, bytes).map(({ snapshot }) => snapshot.number)
+  return planThinning(facts, bytes).flatMap(({ numbers }) => numbers)
 }
 
 test('the least valuable snapshots go first, and none for a hopeless request', () => {

@@ -19,3 +19,23 @@ export function parseTimeBound(text: string, nowMs: number): number | undefined 
   // `Date.parse` takes 30 February for a day in March.
   return new Date(day).toISOString().startsWith(day) ? Math.max(ms, 0) : undefined
 }
+
+const timeOfDayPattern = /^(\d?\d)(:\d\d(?::\d\d)?(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)?)$/i
+const dayMs = 86_400_000
+/** No zone is so far ahead of UTC that its local time could be mistaken for one this recent. */
+const lastNightMsMax = 6 * 3_600_000
+
+/**
+ * Parses a time without a date, which is in UTC unless it has an offset. It is today's in that
+ * zone, and so may lie in the future. Shortly after midnight, it can also be yesterday evening's.
+ */
+export function parseTimeOfDay(text: string, nowMs: number): number | undefined {
+  const [, hour, rest = ''] = timeOfDayPattern.exec(text) ?? []
+  if (hour === undefined) return undefined
+  const offset = /[+-].+/.exec(rest)?.[0] ?? 'Z'
+  const offsetMs = -Date.parse(`1970-01-01T00:00:00${offset}`)
+  if (Number.isNaN(offsetMs)) return undefined
+  const today = new Date(nowMs + offsetMs).toISOString().slice(0, 10)
+  const ms = parseTimeBound(`${today}T${hour.padStart(2, '0')}${rest}`, nowMs)
+  return ms !== undefined && ms > nowMs && nowMs - (ms - dayMs) <= lastNightMsMax ? ms - dayMs : ms
+}

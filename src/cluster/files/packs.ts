@@ -86,7 +86,7 @@ export class Packs implements Disposable {
     else this.#expected.set(id, { root, packs, epoch })
   }
 
-  /** Call it whenever the rows of volumes have changed. */
+  /** Call it before and after snapshots are deleted. It reads the list of all packs. */
   trackReferences(): void {
     const nowMs = Date.now()
     const referenced = new Set(this.#state.volumePacks())

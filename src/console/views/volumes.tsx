@@ -1,4 +1,6 @@
 import { pathsText, usersOf } from '../../volumes/messages/sharing-texts.ts'
+import { withoutMostFrequent } from '../../volumes/messages/snapshot-list.ts'
+import { atRiskText } from '../../volumes/messages/texts.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
 import { bytes, duration } from '../lib/format.ts'
 import { appOf } from '../lib/route.ts'
@@ -56,6 +58,7 @@ export function Volumes({ app, fn }: { app?: string; fn?: string }) {
               { title: 'Node', cell: one => nodeName(one.node) },
               { title: 'Size', cell: one => <Size of={one} /> },
               { title: 'Last snapshot', cell: one => <Time at={one.last_snapshot?.created_at} /> },
+              { title: 'At risk', kind: 'number', cell: atRiskText },
             ]}
             empty={
               <Empty title="No volumes">
@@ -73,11 +76,14 @@ export function Snapshots({ name }: { name: string }) {
   const [app = '', fn = ''] = name.split('/')
   const snapshots = useQuery(api('GET /fnd/v1/volumes/:app/:fn/snapshots', { app, fn }))
   return (
-    <Card title="Snapshots" note={`To go back: fnd volumes restore ${name} <snapshot>`}>
+    <Card
+      title="Snapshots"
+      note={`To go back: fnd volumes restore ${name} <snapshot>, or --at <time>`}
+    >
       <Loaded query={snapshots}>
         {({ items }) => (
           <Table
-            rows={[...items].reverse()}
+            rows={withoutMostFrequent(items).reverse()}
             keyOf={one => String(one.number)}
             columns={[
               { title: 'Snapshot', cell: one => one.number },

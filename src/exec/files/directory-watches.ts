@@ -76,6 +76,14 @@ export class DirectoryWatches implements Disposable {
     this.#ids.delete(watcher)
   }
 
+  /** Reports the changes that the kernel has queued, without waiting for the event loop. */
+  readEvents(): void {
+    for (const watcher of this.#fd < 0 ? [] : this.#readChanged()) {
+      this.remove(watcher)
+      watcher.onChange()
+    }
+  }
+
   [Symbol.dispose](): void {
     this.#isClosed = true
     this.#ids.clear()
@@ -95,22 +103,23 @@ export class DirectoryWatches implements Disposable {
   #wait(): void {
     this.#cancelWait = whenReadable(this.#fd, () => {
       this.#wait()
-      for (const watcher of this.#readChanged()) {
-        this.remove(watcher)
-        watcher.onChange()
-      }
+      this.readEvents()
     })
   }
 
   #readChanged(): Set<Watcher> {
     const events = Buffer.allocUnsafe(16_384)
-    const length = ignoreCodes(['EAGAIN'], () => readSync(this.#fd, events)) ?? 0
     const changed = new Set<Watcher>()
-    for (let at = 0; at < length; at += eventBytes + events.readUInt32LE(at + 12)) {
-      const id = events.readInt32LE(at)
-      if (id === overflowId) return new Set(this.#ids.keys())
-      const watcher = this.#watchers.get(id)
-      if (watcher !== undefined) changed.add(watcher)
+    // Removing thousands of watches queues as many events, behind which a change may wait.
+    for (;;) {
+      const length = ignoreCodes(['EAGAIN'], () => readSync(this.#fd, events)) ?? 0
+      if (length === 0) break
+      for (let at = 0; at < length; at += eventBytes + events.readUInt32LE(at + 12)) {
+        const id = events.readInt32LE(at)
+        if (id === overflowId) return new Set(this.#ids.keys())
+        const watcher = this.#watchers.get(id)
+        if (watcher !== undefined) changed.add(watcher)
+      }
     }
     return changed
   }

@@ -23,11 +23,18 @@ export class TreeWatch implements Watcher, Disposable {
   readonly onChange: () => void
   readonly #watches: DirectoryWatches
   readonly #encoding: BufferEncoding
+  readonly #dirsMax: number
   #dirs: readonly string[] | undefined
   #isConfirmed = false
 
   /** `encoding` is that of the paths in a listing. */
-  constructor(watches: DirectoryWatches, encoding: BufferEncoding, onChange: () => void) {
+  constructor(
+    watches: DirectoryWatches,
+    encoding: BufferEncoding,
+    onChange: () => void,
+    dirsMax = watchedDirsMax,
+  ) {
+    this.#dirsMax = dirsMax
     this.#watches = watches
     this.#encoding = encoding
     this.onChange = onChange
@@ -42,15 +49,18 @@ export class TreeWatch implements Watcher, Disposable {
   async scan<T extends TreeListing>(run: () => Promise<T>): Promise<T> {
     const watched = this.#dirs
     const isWatching = this.isUnchanged
-    this.#isConfirmed = false
+    this.#isConfirmed = isWatching
     if (watched !== undefined && !isWatching) {
       const paths = watched.map(dir => Buffer.from(dir, this.#encoding))
       await this.#watches.add(this, paths)
     }
-    const listing = await run()
+    const listing = await run().catch(error => {
+      this.#isConfirmed = false
+      throw error
+    })
     const { dirs, changedMs } = listing
     const isCalm = Math.abs(Date.now() - changedMs) >= calmMs
-    this.#dirs = isCalm && dirs.length <= watchedDirsMax ? dirs : undefined
+    this.#dirs = isCalm && dirs.length <= this.#dirsMax ? dirs : undefined
     this.#isConfirmed = isCalm && Bun.deepEquals(dirs, watched)
     if (!this.#isConfirmed) this.#watches.remove(this)
     return listing

@@ -41,23 +41,38 @@ export async function processFinder(
   return () => [...ownOf(read(allPids().filter(pid => !others.has(pid))))]
 }
 
-/** `find` lists the processes, parents first. Rejects with `FndError` if one keeps running. */
+/** `find` lists the processes. Rejects with `FndError` if one keeps running. */
 export async function freezeProcesses(find: () => readonly number[]): Promise<AsyncDisposable> {
-  // Children resume before their parents, so that a shell never sees a stopped job.
+  // Children stop after their parents and resume before them, so a shell never sees a stopped job.
   await using thaws = new AsyncDisposableStack()
   const deadlineMs = performance.now() + freezeMsMax
   const findRunning = () => find().filter(pid => !isStopped(pid))
   for (let running = findRunning(); running.length > 0; running = findRunning()) {
-    for (const pid of running) {
-      thaws.defer(() => killAll([pid], 'SIGCONT'))
-      do {
-        if (performance.now() > deadlineMs) {
-          throw new FndError('volume-failed', { detail: 'a process did not pause for a snapshot' })
-        }
-        killAll([pid], 'SIGSTOP')
-        await Bun.sleep(1)
-      } while (!isStopped(pid))
+    for (const pids of generationsOf(scanProcesses(running))) {
+      thaws.defer(() => killAll(pids, 'SIGCONT'))
+      await stopAll(pids, deadlineMs)
     }
   }
   return thaws.move()
+}
+
+/** Groups processes so that each comes after its parent. */
+function* generationsOf(processes: readonly ProcessEntry[]): Generator<number[]> {
+  const left = new Map(processes.map(({ pid, parent }) => [pid, parent]))
+  while (left.size > 0) {
+    const oldest = [...left].flatMap(([pid, parent]) => (left.has(parent) ? [] : pid))
+    // A pid that was reused during the scan can make a cycle.
+    const pids = oldest.length > 0 ? oldest : [...left.keys()]
+    for (const pid of pids) left.delete(pid)
+    yield pids
+  }
+}
+
+async function stopAll(pids: readonly number[], deadlineMs: number): Promise<void> {
+  for (let running = pids; running.length > 0; running = running.filter(pid => !isStopped(pid))) {
+    if (performance.now() > deadlineMs)
+      throw new FndError('volume-failed', { detail: 'a process did not pause for a snapshot' })
+    killAll(running, 'SIGSTOP')
+    await Bun.sleep(1)
+  }
 }

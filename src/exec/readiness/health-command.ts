@@ -52,9 +52,9 @@ interface Run {
 /** Rejects only for bugs. */
 export async function runHealthCommand(run: Run): Promise<HealthResult> {
   const { container } = run
-  const { requests } = container.freezer
+  const { longPauses } = container.freezer
   const isUndisturbed = (): boolean =>
-    container.isActive && container.freezer.requests === requests && !container.isLeftRunning
+    container.isActive && container.freezer.longPauses === longPauses && !container.isLeftRunning
   const frozen = unknown('the container was frozen')
   if (!isUndisturbed()) return frozen
   const result = await execute(run).catch((cause): HealthResult => {

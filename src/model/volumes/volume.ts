@@ -6,6 +6,7 @@ import type { DirsByName } from '../named-volumes/layout.ts'
 export const volumesSince = 7
 export const snapshotDeletionSince = 8
 export const namedVolumesSince = 10
+export const frequentSnapshotsSince = 13
 
 export const snapshotReasons = [
   'periodic',
@@ -44,6 +45,8 @@ export const isSnapshot = is.object({
   sizes: is.record(is.count),
   copiedBytes: is.count,
   pauseMs: is.count,
+  /** Set if it was taken because snapshots follow the volume's writes. */
+  isFrequent: is.optional(is.boolean),
 })
 
 /** Bytes by hash. */

@@ -22,6 +22,7 @@ const damageReason = 'it cannot be read, or does not match its hash'
 const draftsName = 'drafts'
 
 const recentMax = 1000
+const namesPerTurn = 100
 
 export class Bodies implements Disposable {
   readonly damaged: DamagedFiles
@@ -127,7 +128,8 @@ export class Bodies implements Disposable {
     graceMs: number,
     isSpent?: (hash: string, touchedMs: number) => boolean,
   ): Promise<void> {
-    for (const name of await readdir(this.#dir)) {
+    for (const [index, name] of (await readdir(this.#dir)).entries()) {
+      if (index % namesPerTurn === namesPerTurn - 1) await nextTurn(systemClock)
       if (!namePattern.test(name) || this.#isUsed(name)) continue
       const path = join(this.#dir, name)
       const { mtimeMs = Infinity, size = 0 } = statSync(path, { throwIfNoEntry: false }) ?? {}

@@ -29,7 +29,7 @@ import { NoRoomError } from './pack-writer.ts'
 import { shiftOwners } from './shift-owners.ts'
 import { allocate, replaceDirectory, syncFileSystem } from './system.ts'
 import { readUnwrittenPack } from './unwritten-packs.ts'
-import { changeOwner, findOwner, lastChangeMs, measure, measureOnDisk, survey } from './walk.ts'
+import { changeOwner, findOwner, measure, measureOnDisk, survey } from './walk.ts'
 
 let capture: Capture | undefined
 
@@ -66,7 +66,6 @@ const tasks = {
   measure,
   measureOnDisk,
   survey,
-  lastChangeMs,
   changeOwner,
   shiftOwners,
   finishFill,

@@ -12,7 +12,7 @@ import {
   type Stats,
 } from 'node:fs'
 import { FndError, ignoreMissing } from '../../base/errors.ts'
-import { type TreeListing, watchedDirsMax } from '../../exec/files/tree-watch.ts'
+import type { TreeListing } from '../../exec/files/tree-watch.ts'
 import { O_CLOEXEC, O_PATH } from '../../linux/constants.ts'
 import { type Listed, type ListOptions, listDirectory } from './system.ts'
 
@@ -22,6 +22,9 @@ const depthMax = 200
 const pathBytesMax = 3500
 /** Each entry counts as at least this size, because empty files take inodes and index space. */
 const entryBytesMin = 4096
+
+/** Many apps give each upload its own directory. A watch takes about 1 KiB of kernel memory. */
+export const volumeDirsWatchedMax = 100_000
 
 export const isRoot = process.geteuid?.() === 0
 
@@ -144,7 +147,11 @@ export function measure(files: string): Record<string, number> {
 export interface Survey extends TreeListing {
   readonly sizes: Record<string, number>
   readonly durationMs: number
+  /** The paths of the largest files, below `files`. */
+  readonly largest: readonly string[]
 }
+
+const largestMax = 32
 
 /** Like `measure`, with what is needed to watch the files. Paths are in Latin-1. */
 export function survey(files: string): Survey {
@@ -153,13 +160,18 @@ export function survey(files: string): Survey {
   const root = Buffer.from(files).toString('latin1')
   const dirs = [root]
   let changedMs = top.stats.ctimeMs
+  let largest: { readonly path: string; readonly bytes: number }[] = []
   const walk = new Walk()
   walk.descend(top, '', (_, entry, parentPath) => {
     changedMs = Math.max(changedMs, entry.changedMs)
-    if (entry.isDirectory && dirs.length <= watchedDirsMax)
+    if (entry.isDirectory && dirs.length <= volumeDirsWatchedMax)
       dirs.push(`${root}${parentPath}/${entry.name()}`)
+    if (entry.isDirectory || entry.diskBytes <= (largest[largestMax - 1]?.bytes ?? -1)) return
+    largest.push({ path: `${parentPath}/${entry.name()}`, bytes: entry.diskBytes })
+    largest = largest.sort((a, b) => b.bytes - a.bytes).slice(0, largestMax)
   })
-  return { sizes: walk.sizes, dirs, changedMs, durationMs: performance.now() - startMs }
+  const durationMs = performance.now() - startMs
+  return { sizes: walk.sizes, dirs, changedMs, durationMs, largest: largest.map(one => one.path) }
 }
 
 /** The space that deleting the files would free. Unlike in `measure`, hard links count once. */
@@ -172,15 +184,6 @@ export function measureOnDisk(files: string): number {
     seen.add(inode)
   })
   return bytes
-}
-
-export function lastChangeMs(files: string): number {
-  using top = new Handle(files)
-  let lastMs = top.stats.ctimeMs
-  new Walk().descend(top, '', (_, { changedMs }) => {
-    lastMs = Math.max(lastMs, changedMs)
-  })
-  return lastMs
 }
 
 /** The top directory is changed last, so its owner shows whether the work is complete. */

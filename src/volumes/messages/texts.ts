@@ -1,6 +1,6 @@
 /** How messages describe a volume. Pure. */
 import type { Volume, VolumeSnapshot } from '../../model/volumes/volume.ts'
-import type { WireVolumeSnapshot } from '../../wire/volumes.ts'
+import type { WireVolume, WireVolumeSnapshot } from '../../wire/volumes.ts'
 
 export function ageText(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1000))
@@ -24,6 +24,10 @@ export function takenText(taken: WireVolumeSnapshot | null, nowMs: number): stri
   return taken === null ? 'none' : `${ageText(nowMs - Date.parse(taken.created_at))} ago`
 }
 
+export function atRiskText({ seconds_at_risk: seconds }: WireVolume): string {
+  return typeof seconds === 'number' ? ageText(1000 * Math.ceil(seconds)) : '-'
+}
+
 export function totalBytes(sizes: Readonly<Record<string, number>> = {}): number {
   return Object.values(sizes).reduce((sum, bytes) => sum + bytes, 0)
 }
@@ -37,5 +41,6 @@ export function wireSnapshotOf(snapshot: VolumeSnapshot): WireVolumeSnapshot {
     copied_bytes: snapshot.copiedBytes,
     pause_ms: snapshot.pauseMs,
     content_id: Bun.SHA256.hash(snapshot.root, 'hex').slice(0, 16),
+    is_frequent: snapshot.isFrequent === true,
   }
 }

@@ -13,6 +13,7 @@ import { PeerMethod } from '../../cluster/link/peer-method.ts'
 import { PeerUpload } from '../../cluster/link/peer-stream.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { DirsByName } from '../../model/named-volumes/layout.ts'
+import { listRow } from '../../model/volumes/snapshot-rows.ts'
 import {
   routine,
   type SnapshotReason,
@@ -126,7 +127,8 @@ export class OperatorCommands {
   }
 
   async snapshots(name: string): Promise<VolumeSnapshot[]> {
-    return this.#cluster.state.volumeSnapshots((await this.#service.require(name)).id)
+    const { id } = await this.#service.require(name)
+    return this.#cluster.state.volumeSnapshots(id).flatMap(listRow)
   }
 
   async snapshot(name: string, reason: SnapshotReason): Promise<VolumeSnapshot> {
@@ -174,7 +176,11 @@ export class OperatorCommands {
   /** Ends the warning about failovers that left writes behind. */
   async acknowledge(name: string): Promise<void> {
     const volume = await this.#service.require(name)
-    if (volume.losses !== undefined) await this.#service.view.change(volume, { do: 'acknowledge' })
+    if (volume.losses === undefined) return
+    await this.#service.view.change(volume, { do: 'acknowledge' }).catch(error => {
+      if (Object(error).code !== 'volume-changed') throw error
+      return this.acknowledge(name)
+    })
   }
 
   /** Returns whether the home could hand over. If so, even a forced move loses nothing. */

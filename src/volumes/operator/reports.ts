@@ -34,6 +34,7 @@ const isHomeReport = is.object({
   whyFull: is.optional(is.text),
   /** The volume is parked, and everything that mounted it has exited. */
   isParked: is.optional(is.boolean),
+  atRiskMs: is.optional(is.count),
   /** By directory. */
   syncs: is.optional(is.record(isSyncReport)),
 })
@@ -105,6 +106,7 @@ export class VolumeReports {
           new Map(Object.entries(report?.syncs ?? {})),
         ),
         last_snapshot: last === undefined ? null : wireSnapshotOf(last),
+        seconds_at_risk: report?.atRiskMs === undefined ? null : report.atRiskMs / 1000,
         storage: {
           id: volume.id,
           epoch,
@@ -171,6 +173,7 @@ export class VolumeReports {
         syncs,
         isParked,
         problem: home.problem,
+        atRiskMs: Math.round(home.snapshots.atRiskMs),
       }
     })
   }
@@ -289,6 +292,7 @@ export class VolumeReports {
     return [
       gauge('fnd_volume_bytes', home => totalBytes(space.usageOf(home).sizes)),
       gauge('fnd_volume_limit_bytes', home => space.usageOf(home).limitBytes),
+      gauge('fnd_volume_at_risk_seconds', home => Math.round(home.snapshots.atRiskMs) / 1000),
       gauge('fnd_volume_snapshot_timestamp_seconds', home => (home.volume?.last?.atMs ?? 0) / 1000),
       gauge('fnd_volume_snapshot_pause_seconds', home => (home.volume?.last?.pauseMs ?? 0) / 1000),
     ]

@@ -15,7 +15,15 @@ import { ageText } from '../messages/texts.ts'
 import type { VolumeReconciler } from '../reconciler.ts'
 import { BallastLoan } from './ballast-loan.ts'
 import { criticalBytesOf, pressureOf, type Room } from './pressure.ts'
-import { type History, planThinning, type ThinningFacts, thinnableBytes } from './thinning.ts'
+import {
+  type Candidate,
+  type History,
+  planThinning,
+  type Reach,
+  reaches,
+  type ThinningFacts,
+  thinnableBytes,
+} from './thinning.ts'
 
 export interface ReclaimerDeps {
   readonly cluster: ClusterParts
@@ -31,6 +39,7 @@ export interface ReclaimerDeps {
 /** Less space than this is not worth deleting a snapshot, or rechecking a disk that stays short. */
 const worthwhileBytes = 8 * 2 ** 20
 const retryMs = 10_000
+const attemptsMax = 3
 /**
  * The share of the thinnable space to aim for. The rest is mostly the indexes of many cheap
  * snapshots.
@@ -104,10 +113,9 @@ export class Reclaimer {
   }
 
   /** Rejects with `FndError`, whose code is `volume-changed` if the row has a newer revision. */
-  async deleteSnapshots({ id, revision }: Volume, numbers: readonly number[]): Promise<void> {
-    const { state } = this.#deps.cluster
-    const outcome = await state.propose({ type: 'volume.snapshots.delete', id, revision, numbers })
-    if (!outcome.ok) throw new FndError(outcome.code)
+  async deleteSnapshots(volume: Volume, numbers: readonly number[]): Promise<void> {
+    this.#deps.packs.trackReferences()
+    await this.#deps.reconciler().view.deleteSnapshots(volume, numbers)
     await this.#freePacks().catch(ignoreOperational)
   }
 
@@ -143,12 +151,12 @@ export class Reclaimer {
     const { spareBytes } = this.room()
     this.#due = { ms: performance.now() + retryMs, spareBytes: spareBytes - worthwhileBytes }
     await this.#freeUnused()
-    // Deleting a snapshot affects all nodes, so only the home of a volume may decide to.
-    if (this.#isHome) await this.#thinForLiveData()
+    // Deleting a snapshot affects all nodes, so a node that is no home deletes only frequent ones.
+    await this.#thinForLiveData(this.#isHome ? 'older' : 'frequent')
     this.#due.spareBytes = Math.max(spareBytes, this.room().spareBytes) - worthwhileBytes
   }
 
-  async #thinForLiveData(): Promise<void> {
+  async #thinForLiveData(reach: Reach): Promise<void> {
     const { dirs } = this.#deps
     const lackingBytes = () => {
       const { headroomBytes, spareBytes } = this.room()
@@ -157,43 +165,57 @@ export class Reclaimer {
     if (pressureOf(this.room()) === 'ample') return
     // The space of a temporary copy comes back by itself, so wait while apps can still write.
     if (dirs.hasTemporaryFiles() && this.room().spareBytes > 0) return
-    const possibleBytes = bestEffortShare * thinnableBytes(this.#facts('older'))
+    const possibleBytes = bestEffortShare * thinnableBytes(this.#facts(reach))
     if (possibleBytes >= worthwhileBytes) {
-      await this.#thin('older', Math.min(lackingBytes(), possibleBytes))
+      await this.#thin(reach, Math.min(lackingBytes(), possibleBytes))
     }
-    if (pressureOf(this.room()) === 'critical' && !dirs.hasTemporaryFiles()) {
+    if (this.#isHome && pressureOf(this.room()) === 'critical' && !dirs.hasTemporaryFiles()) {
       await this.#thin('all', lackingBytes())
     }
   }
 
-  async #thin(reach: 'older' | 'all', wantedBytes: number): Promise<void> {
+  async #thin(reach: Reach, wantedBytes: number, attempt = 1): Promise<void> {
     const { log, cluster } = this.#deps
+    const wantedSpareBytes = this.room().spareBytes + wantedBytes
     // No pack is removed while a row is damaged, so nothing would be gained.
     if (cluster.store.scrubber.damage.length > 0) return
     const plan = planThinning(this.#facts(reach), wantedBytes)
     for (const [volume, chosen] of Map.groupBy(plan, one => one.volume)) {
-      const snapshots = chosen.map(({ snapshot }) => snapshot.number)
+      const snapshots = chosen.flatMap(({ numbers }) => numbers)
       const keepsLast = !snapshots.includes(volume.last?.number ?? 0)
       assert(keepsLast || reach === 'all', 'only live data displaces the last snapshot')
       try {
         await this.deleteSnapshots(volume, snapshots)
-        this.#thinnedMs.set(volume.id, performance.now())
-        log.warn({ volume: volume.name, snapshots }, 'deleted snapshots to free disk space')
+        this.#reportThinning(volume, chosen)
       } catch (error) {
         if (!(error instanceof FndError)) throw error
+        // A volume may have recorded a new snapshot meanwhile.
+        if (error.code === 'volume-changed' && attempt < attemptsMax)
+          return this.#thin(reach, wantedSpareBytes - this.room().spareBytes, attempt + 1)
         const details = { volume: volume.name, reason: error.message }
         log.warn(details, 'cannot delete snapshots to free disk space')
       }
     }
   }
 
-  #facts(reach: 'older' | 'all'): ThinningFacts {
+  #reportThinning({ id, name }: Volume, deleted: readonly Candidate[]): void {
+    const snapshots = deleted.flatMap(({ isFrequent, numbers }) => (isFrequent ? [] : numbers))
+    // On a small disk, frequent snapshots go early all the time, which would flood the log.
+    const level = snapshots.length > 0 || !this.#thinnedMs.has(id) ? 'warn' : 'debug'
+    const frequent = deleted.flatMap(({ numbers }) => numbers).length - snapshots.length
+    this.#thinnedMs.set(id, performance.now())
+    const details = { volume: name, snapshots, frequent }
+    this.#deps.log[level](details, 'deleted snapshots to free disk space')
+  }
+
+  #facts(reach: Reach): ThinningFacts {
     const { cluster, packs, reconciler } = this.#deps
     const { view } = reconciler()
     const histories = view.all().map((volume): History => {
-      const expendable = this.expendableOf(volume)
+      const allowed = this.expendableOf(volume)
+      const expendable = reaches.indexOf(allowed) < reaches.indexOf(reach) ? allowed : reach
       const snapshots = cluster.state.volumeSnapshots(volume.id)
-      return { volume, snapshots, expendable: expendable === 'all' ? reach : expendable }
+      return { volume, snapshots, expendable }
     })
     return { histories, canFree: hash => packs.canFree(hash), nowMs: cluster.clock.nowMs() }
   }

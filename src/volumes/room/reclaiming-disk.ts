@@ -1,7 +1,6 @@
 /** Makes room for the snapshots and copies that the reconciler asks its disk for. */
 
 import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { assert, FndError, ignoreOperational } from '../../base/errors.ts'
 import * as is from '../../base/shape.ts'
 import { inBody, inHead } from '../../cluster/link/formats.ts'
@@ -53,6 +52,10 @@ export class ReclaimingDisk implements VolumeDisk {
 
   changedAgoMs(volume: Volume): Promise<number> {
     return this.#deps.dirs.changedAgoMs(volume)
+  }
+
+  unchangedForMs(volume: Volume): number | undefined {
+    return this.#deps.dirs.unchangedForMs(volume)
   }
 
   install(volume: Volume): Promise<void> {
@@ -191,7 +194,7 @@ export class ReclaimingDisk implements VolumeDisk {
 
   #liveBytes(volume: Volume): Promise<number> {
     const { dirs } = this.#deps
-    return dirs.run('measureOnDisk', join(dirs.dirOf(volume), 'files'))
+    return dirs.run('measureOnDisk', dirs.filesOf(volume))
   }
 
   #missingBytes(sizes: PackSizes): number {

@@ -1,17 +1,15 @@
 /** Keeps the volumes of this node within their limits, and away from the space of the log. */
 
 import { truncate } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { dirname } from 'node:path'
 import { FndError, ignoreOperational } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
-import { Lanes, Serial, SingleFlight } from '../../base/serial.ts'
+import { Lanes, SingleFlight } from '../../base/serial.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { PacedTimer } from '../../base/time/paced-timer.ts'
 import { pollUntil } from '../../base/time/wait.ts'
-import { DirectoryWatches } from '../../exec/files/directory-watches.ts'
-import { TreeWatch } from '../../exec/files/tree-watch.ts'
 import type { Warning } from '../../model/warnings/health.ts'
 import {
   ballastBytesOf,
@@ -45,8 +43,6 @@ export interface VolumeUsage {
   dueFreeBytes: number
   isMeasuring: boolean
   limitBytes: number
-  readonly tree: TreeWatch
-  readonly scans: Serial
 }
 
 const pace = { busyMs: 100, restMs: 1000 }
@@ -54,6 +50,8 @@ const pace = { busyMs: 100, restMs: 1000 }
 const restBytesMin = 2 ** 30
 /** Delays the measurement of a volume without events, which only a memory map can make grow. */
 const unchangedDelayMs = 60_000
+/** Such a volume is not walked again if the check for its next snapshot has done so recently. */
+const surveyAgeMsMax = 65_000
 const measureMsMin = 1000
 /** Measuring takes at most about 1 % of a core for each volume. */
 const restFactor = 100
@@ -75,7 +73,6 @@ export class SpaceGuard implements Disposable {
   readonly #reclaimer: Reclaimer
   readonly #log: Logger
   readonly #usages = new Map<Home, VolumeUsage>()
-  readonly #watches = new DirectoryWatches()
   readonly #lanes = new Lanes(2)
   readonly #timer: PacedTimer
   readonly #dataDir: string
@@ -97,6 +94,7 @@ export class SpaceGuard implements Disposable {
     this.#users = users
     this.#dataDir = dirname(dirs.root)
     this.#timer = new PacedTimer(systemClock, 'measuring volumes', pace, () => this.#check())
+    dirs.surveys.onChange = () => this.wake()
     this.wake()
   }
 
@@ -114,8 +112,6 @@ export class SpaceGuard implements Disposable {
       dueFreeBytes: 0,
       isMeasuring: false,
       limitBytes: 0,
-      tree: new TreeWatch(this.#watches, 'latin1', () => this.wake()),
-      scans: new Serial(),
     }
     this.#usages.set(home, usage)
     return usage
@@ -185,7 +181,6 @@ export class SpaceGuard implements Disposable {
 
   [Symbol.dispose](): void {
     this.#timer[Symbol.dispose]()
-    this.#watches[Symbol.dispose]()
   }
 
   /** Returns whether anything may be writing, or the disk needs frequent checks. */
@@ -206,11 +201,11 @@ export class SpaceGuard implements Disposable {
         usage.dueMs = 0
       }
       this.#measureIfDue(home, freeBytes, isExhausted)
-      isBusy ||= home.gate.hasWriters && !usage.tree.isUnchanged
+      isBusy ||= home.gate.hasWriters && !this.#isUnchanged(home)
     }
-    for (const [home, { tree, isMeasuring }] of this.#usages) {
+    for (const [home, { isMeasuring }] of this.#usages) {
       if (isMeasuring || this.#homes.get(home.first.name) === home) continue
-      tree[Symbol.dispose]()
+      this.#dirs.surveys.forget(this.#filesOf(home))
       this.#usages.delete(home)
     }
     return isBusy
@@ -220,21 +215,26 @@ export class SpaceGuard implements Disposable {
     const usage = this.usageOf(home)
     const { limitBytes } = this.#users.settingsOf(home.first.name)
     const isInTrouble = isExhausted || usage.whyFull !== undefined
-    const delayMs = usage.tree.isUnchanged && !isInTrouble ? unchangedDelayMs : 0
-    const isDue = performance.now() >= usage.dueMs + delayMs || freeBytes < usage.dueFreeBytes
+    const delayMs = this.#isUnchanged(home) && !isInTrouble ? unchangedDelayMs : 0
+    const mayHaveGrown = freeBytes < usage.dueFreeBytes
+    const isDue = performance.now() >= usage.dueMs + delayMs || mayHaveGrown
     const mayDiffer = isInTrouble || home.gate.wasUsed
     if (!(mayDiffer && isDue) && limitBytes === usage.limitBytes) return
     if (usage.isMeasuring || !home.mayWrite) return
     Object.assign(usage, { isMeasuring: true, limitBytes })
     void this.#lanes
-      .run(() => this.#measure(home, usage))
+      .run(() => this.#measure(home, usage, delayMs > 0 && !mayHaveGrown))
       .finally(() => {
         usage.isMeasuring = false
       })
   }
 
   #filesOf(home: Home): string {
-    return join(this.#dirs.dirOf(home.first), 'files')
+    return this.#dirs.filesOf(home.first)
+  }
+
+  #isUnchanged(home: Home): boolean {
+    return this.#dirs.surveys.unchanged(this.#filesOf(home)) !== undefined
   }
 
   #space(): BallastFacts & VolumeSpace {
@@ -283,14 +283,15 @@ export class SpaceGuard implements Disposable {
     for (const home of homes) await this.measureNow(home)
   }
 
-  async #measure(home: Home, usage: VolumeUsage): Promise<void> {
+  async #measure(home: Home, usage: VolumeUsage, isRoutine = false): Promise<void> {
     const startMs = performance.now()
     const { freeBytes } = this.#space()
     let whyFull: string | undefined
     let walkMs: number | undefined
     try {
-      const survey = () => this.#dirs.check('survey', this.#filesOf(home))
-      const { sizes, durationMs } = await usage.scans.run(() => usage.tree.scan(survey))
+      const [{ surveys }, files] = [this.#dirs, this.#filesOf(home)]
+      const recent = isRoutine ? surveys.unchanged(files, surveyAgeMsMax) : undefined
+      const { sizes, durationMs } = recent ?? (await surveys.take(files))
       usage.sizes = sizes
       walkMs = durationMs
     } catch (error) {

@@ -1,14 +1,19 @@
 /** Decides which snapshots are deleted when a disk is short of space. Pure. */
 
-import type { StoredSnapshot, Volume } from '../../model/volumes/volume.ts'
-import { firstUndoPoints } from '../snapshots/retention.ts'
+import { numbersOfRow, packsOfRow, type SnapshotRow } from '../../model/volumes/snapshot-rows.ts'
+import type { PackSizes, Volume } from '../../model/volumes/volume.ts'
+import { firstUndoPoints, lastingRows } from '../snapshots/retention.ts'
+
+/** Which snapshots may go. Each value includes those before it. */
+export const reaches = ['none', 'frequent', 'older', 'all'] as const
+export type Reach = (typeof reaches)[number]
 
 export interface History {
   readonly volume: Volume
   /** Oldest first. */
-  readonly snapshots: readonly StoredSnapshot[]
-  /** Which snapshots may go. The last is the volume's replica, unless there is only one node. */
-  readonly expendable: 'none' | 'older' | 'all'
+  readonly snapshots: readonly SnapshotRow[]
+  /** The last snapshot is the volume's replica, unless there is only one node. */
+  readonly expendable: Reach
 }
 
 export interface ThinningFacts {
@@ -19,53 +24,73 @@ export interface ThinningFacts {
   readonly nowMs: number
 }
 
+/** One snapshot, or the frequent ones of a minute, which are deleted together. */
 export interface Candidate {
   readonly volume: Volume
-  readonly snapshot: StoredSnapshot
+  readonly numbers: readonly number[]
+  readonly packs: PackSizes
+  readonly atMs: number
+  /** Set if they would expire within an hour anyway. */
+  readonly isFrequent: boolean
+  /** Those of the lowest rank go first. */
+  readonly rank: number
+  readonly isExpendable: boolean
 }
 
 /** The space that is freed if every expendable snapshot goes. */
 export function thinnableBytes(facts: ThinningFacts): number {
-  const tally = new PackTally(facts)
-  for (const { snapshot } of candidatesOf(facts)) tally.remove(snapshot)
-  return tally.freedBytes
+  return removeExpendable(facts).tally.freedBytes
 }
 
 /** Chooses nothing if the space cannot be freed, because history would be lost for no gain. */
 export function planThinning(facts: ThinningFacts, wantedBytes: number): Candidate[] {
-  const tally = new PackTally(facts)
-  const candidates = candidatesOf(facts)
-  for (const { snapshot } of candidates) tally.remove(snapshot)
+  const { tally, candidates } = removeExpendable(facts)
   if (tally.freedBytes < wantedBytes) return []
   // A pack is free only when all its snapshots are gone. So the plan begins by removing every
   // candidate, and takes back each one that it can afford. That also spares the cheap ones.
   const chosen: Candidate[] = []
   for (const candidate of candidates) {
-    tally.add(candidate.snapshot)
+    tally.add(candidate)
     if (tally.freedBytes >= wantedBytes) continue
-    tally.remove(candidate.snapshot)
+    tally.remove(candidate)
     chosen.unshift(candidate)
   }
   return chosen
 }
 
-/** The snapshots that may be deleted, the most valuable first. */
-function candidatesOf({ histories, nowMs }: ThinningFacts): Candidate[] {
-  const candidates = histories.flatMap(({ volume, snapshots, expendable }) => {
-    if (expendable === 'none') return []
-    const undoPoints = firstUndoPoints(snapshots, nowMs)
-    return (expendable === 'all' ? snapshots : snapshots.slice(0, -1))
-      .filter(one => !undoPoints.includes(one) && one.number !== volume.move?.restores)
-      .map(snapshot => ({ volume, snapshot }))
-  })
-  return candidates.sort((a, b) => rankOf(b) - rankOf(a) || b.snapshot.atMs - a.snapshot.atMs)
+/** Also returns the snapshots that may be deleted, the most valuable first. */
+function removeExpendable(facts: ThinningFacts): { tally: PackTally; candidates: Candidate[] } {
+  const all = facts.histories.flatMap(history => candidatesOf(history, facts.nowMs))
+  const tally = new PackTally(facts.canFree)
+  for (const one of all) tally.add(one)
+  const candidates = all.filter(({ isExpendable }) => isExpendable)
+  for (const one of candidates) tally.remove(one)
+  return { tally, candidates: candidates.sort((a, b) => b.rank - a.rank || b.atMs - a.atMs) }
 }
 
-function rankOf({ volume, snapshot }: Candidate): number {
-  if (snapshot.number === volume.last?.number) return 4
-  if (snapshot.reason === 'manual') return 3
-  if (snapshot.reason === 'deploy') return 2
-  return snapshot.reason === 'periodic' ? 0 : 1
+function candidatesOf({ volume, snapshots, expendable }: History, nowMs: number): Candidate[] {
+  const undoPoints = firstUndoPoints(snapshots, nowMs)
+  const lasting = lastingRows(snapshots, nowMs)
+  return snapshots.flatMap(row => {
+    const describe = (numbers: number[], packs: PackSizes, reach: Reach): Candidate => {
+      const isProtected = undoPoints.includes(row) || numbers.includes(volume.move?.restores ?? 0)
+      const isExpendable = !isProtected && reaches.indexOf(reach) <= reaches.indexOf(expendable)
+      const isFrequent = reach === 'frequent'
+      const rank = isFrequent ? -1 : rankOf(volume, row)
+      return { volume, numbers, packs, atMs: row.atMs, isFrequent, rank, isExpendable }
+    }
+    const numbers = numbersOfRow(row)
+    if (row.isFrequent && !lasting.has(row)) return describe(numbers, packsOfRow(row), 'frequent')
+    const last = describe([row.number], row.packs, row === snapshots.at(-1) ? 'all' : 'older')
+    return row.earlier ? [last, describe(numbers.slice(0, -1), packsOfRow(row), 'frequent')] : last
+  })
+}
+
+function rankOf(volume: Volume, { number, reason }: SnapshotRow): number {
+  if (number === volume.last?.number) return 4
+  if (reason === 'manual') return 3
+  if (reason === 'deploy') return 2
+  return reason === 'periodic' ? 0 : 1
 }
 
 /** Counts the snapshots that use each pack, and the bytes of the packs that none uses any more. */
@@ -74,12 +99,11 @@ class PackTally {
   readonly #users = new Map<string, number>()
   readonly #canFree: ThinningFacts['canFree']
 
-  constructor({ histories, canFree }: ThinningFacts) {
+  constructor(canFree: ThinningFacts['canFree']) {
     this.#canFree = canFree
-    for (const snapshot of histories.flatMap(({ snapshots }) => snapshots)) this.add(snapshot)
   }
 
-  add({ packs }: StoredSnapshot): void {
+  add({ packs }: Candidate): void {
     for (const [hash, bytes] of Object.entries(packs)) {
       const users = this.#users.get(hash)
       if (users === 0 && this.#canFree(hash)) this.freedBytes -= bytes
@@ -87,7 +111,7 @@ class PackTally {
     }
   }
 
-  remove({ packs }: StoredSnapshot): void {
+  remove({ packs }: Candidate): void {
     for (const [hash, bytes] of Object.entries(packs)) {
       const users = (this.#users.get(hash) ?? 0) - 1
       if (users === 0 && this.#canFree(hash)) this.freedBytes += bytes

@@ -14,8 +14,15 @@ import type { Home } from '../home.ts'
 import { ageText } from '../messages/texts.ts'
 import type { VolumeView } from '../view.ts'
 import { SnapshotGroup } from './group.ts'
-import { periodicMethod, type SnapshotOutcome, type StepRequest, stepMethod } from './methods.ts'
+import {
+  frequentMethod,
+  periodicMethod,
+  type SnapshotOutcome,
+  type StepRequest,
+  stepMethod,
+} from './methods.ts'
 import { planSteps } from './plan.ts'
+import { defaultIntervalMs } from './timing.ts'
 
 type Options = Omit<StepRequest, 'names'>
 
@@ -31,6 +38,8 @@ export class AppSnapshots {
   readonly #homes: ReadonlyMap<string, Home>
   /** The periodic snapshots that this node is coordinating, by app and schedule. */
   readonly #rounds = new Map<string, Promise<void>>()
+  /** Until when each volume must not be frozen for a frequent snapshot of another of its app. */
+  readonly #nextFrequentMs = new Map<string, number>()
 
   constructor(deps: VolumeDeps, view: VolumeView, homes: ReadonlyMap<string, Home>) {
     this.#deps = deps
@@ -42,6 +51,9 @@ export class AppSnapshots {
         ...periodicMethod.serve(({ app, schedule }) =>
           this.#joinRound(app, this.#reachableVolumesOf(app), schedule),
         ),
+        ...frequentMethod.serve(async ({ name }) => ({
+          waitMs: await this.#joinFrequentRound(name, this.#reachableVolumesOf(appOfVolume(name))),
+        })),
       },
     })
   }
@@ -56,29 +68,68 @@ export class AppSnapshots {
     return outcomes
   }
 
+  takePeriodic(app: string, schedule?: string): Promise<void> {
+    return this.#coordinate(
+      app,
+      volumes => this.#joinRound(app, volumes, schedule),
+      node => periodicMethod.call(this.#deps.cluster.peers, node, { app, schedule }),
+    )
+  }
+
+  /**
+   * Takes a round for a volume that is due, unless a slower volume of its app is not ready for
+   * one. Resolves with the wait until all of the others are.
+   */
+  takeFrequent(name: string): Promise<number> {
+    return this.#coordinate(
+      appOfVolume(name),
+      volumes => this.#joinFrequentRound(name, volumes),
+      async node => (await frequentMethod.call(this.#deps.cluster.peers, node, { name })).waitMs,
+    )
+  }
+
   /** Asks the home with the lowest id to coordinate, so that volumes that are due share a round. */
-  async takePeriodic(app: string, schedule?: string): Promise<void> {
-    const { nodeId, peers } = this.#deps.cluster
+  async #coordinate<T>(
+    app: string,
+    runHere: (volumes: readonly Volume[]) => Promise<T>,
+    ask: (node: number) => Promise<T>,
+  ): Promise<T> {
+    const { nodeId } = this.#deps.cluster
     const volumes = this.#reachableVolumesOf(app)
     const coordinator = Math.min(nodeId, ...volumes.map(({ home }) => home))
-    if (coordinator === nodeId) return this.#joinRound(app, volumes, schedule)
+    if (coordinator === nodeId) return runHere(volumes)
     try {
-      await periodicMethod.call(peers, coordinator, { app, schedule })
+      return await ask(coordinator)
     } catch (error) {
       // This node's volumes need their snapshots even if the coordinator is lost or too old.
       ignoreOperational(error)
-      const own = volumes.filter(({ home }) => home === nodeId)
-      await this.#joinRound(app, own, schedule)
+      return runHere(volumes.filter(({ home }) => home === nodeId))
     }
   }
 
-  /** Each home reports its own failures in `fnd status`, so the outcomes are not needed. */
+  async #joinFrequentRound(due: string, volumes: readonly Volume[]): Promise<number> {
+    const others = volumes.filter(({ name }) => name !== due)
+    const waitMs = (): number => {
+      const nowMs = this.#deps.cluster.clock.monotonicMs()
+      const readyMs = others.map(({ name }) => this.#nextFrequentMs.get(name) ?? nowMs)
+      return Math.ceil(Math.max(nowMs, ...readyMs) - nowMs)
+    }
+    if (waitMs() === 0) await this.#joinRound(appOfVolume(due), volumes)
+    return waitMs()
+  }
+
+  /** Each home reports its own failures in `fnd status`, so the caller gets no outcomes. */
   #joinRound(app: string, volumes: readonly Volume[], schedule?: string): Promise<void> {
     // An app's rounds run one at a time, or a volume that is busy with one would miss the other.
     const earlier = [...this.#rounds].filter(([key]) => key.startsWith(`${app}/`))
     return joinOrRun(this.#rounds, `${app}/${schedule ?? ''}`, async () => {
       await Promise.allSettled(earlier.map(([, round]) => round))
-      await this.take(volumes, { ...periodic, schedule })
+      const outcomes = await this.take(volumes, { ...periodic, schedule })
+      const nowMs = this.#deps.cluster.clock.monotonicMs()
+      for (const { name, intervalMs } of outcomes) {
+        if (intervalMs === undefined) this.#nextFrequentMs.delete(name)
+        else this.#nextFrequentMs.set(name, nowMs + Math.min(intervalMs, defaultIntervalMs))
+      }
     })
   }
 
@@ -109,26 +160,42 @@ export class AppSnapshots {
       (this.#homes.get(name)?.volume?.phase ?? 'arriving') !== 'arriving'
     await pollUntil(clock, () => names.every(isOpen), homeWait)
     const outcomes = new Map<string, SnapshotOutcome>()
-    await withTimeout(clock, this.#takeGroup({ ...request, names }, outcomes), waitMs)
+    const isUnchanged = (name: string): boolean =>
+      this.#homes.get(name)?.snapshots.mayStayOut === true
+    const others = isPeriodic && request.schedule === undefined ? names.filter(isUnchanged) : []
+    for (const name of others)
+      outcomes.set(name, { name, snapshot: this.#homes.get(name)?.volume?.last })
+    await withTimeout(clock, this.#takeGroup({ ...request, names }, outcomes, others), waitMs)
     const failure = { code: 'volume-busy', message: `it took more than ${ageText(waitMs)}` }
     return names.map(name => outcomes.get(name) ?? { name, failure })
   }
 
-  /** Adds each outcome as soon as it is known, because the caller may stop waiting. */
-  async #takeGroup(request: StepRequest, outcomes: Map<string, SnapshotOutcome>): Promise<void> {
-    const { names, reason, isPeriodic } = request
-    const group = new SnapshotGroup(this.#deps.cluster.clock, names)
+  /**
+   * Adds each outcome as soon as it is known, because the caller may stop waiting. The volumes in
+   * `others` stay out, unless they change before the rest are frozen.
+   */
+  async #takeGroup(
+    request: StepRequest,
+    outcomes: Map<string, SnapshotOutcome>,
+    others: readonly string[] = [],
+  ): Promise<void> {
+    const { reason, isPeriodic, schedule } = request
+    const names = request.names.filter(name => !others.includes(name))
+    const group = new SnapshotGroup(this.#deps.cluster.clock, names, () =>
+      others.every(name => this.#homes.get(name)?.snapshots.mayStayOut),
+    )
     const takeOne = async (name: string): Promise<void> => {
       const home = this.#homes.get(name)
-      const taking = isPeriodic ? home?.snapshotPeriodically(group) : home?.snapshot(reason, group)
-      outcomes.set(
-        name,
-        await outcomeOf(name, taking ?? Promise.reject(new FndError('volume-busy'))),
-      )
+      const taking = isPeriodic
+        ? home?.snapshotPeriodically(group, schedule)
+        : home?.snapshot(reason, group)
+      const outcome = await outcomeOf(name, taking ?? Promise.reject(new FndError('volume-busy')))
+      outcomes.set(name, { ...outcome, intervalMs: home?.snapshots.neededIntervalMs })
       group.end(name)
     }
     // All locks are requested in one tick, so two groups get them in the same order.
     await Promise.all(names.map(takeOne))
+    if (group.isIncomplete) return this.#takeGroup(request, outcomes)
     // Snapshot the clients of a late volume again, so that they are at least not older than it.
     const late = names.findIndex(name => group.isLate(name) && outcomes.get(name)?.snapshot)
     if (late >= 0) await this.#takeGroup({ ...request, names: names.slice(late + 1) }, outcomes)

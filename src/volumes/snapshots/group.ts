@@ -5,8 +5,12 @@
  * when nothing can start on it, and when it is frozen. Once all are frozen, each is read and thawed
  * on its own, because what a thawed service does cannot change a volume that is still frozen. Every
  * wait has a limit, so no lock can cause a deadlock. A volume that is late gets its own instant.
+ *
+ * A volume that is known to equal its last snapshot can stay out. That snapshot shows the group's
+ * instant too, provided that the volume is still unchanged when the others are frozen.
  */
 
+import { FndError } from '../../base/errors.ts'
 import type { TimerClock } from '../../base/time/clock.ts'
 import { withTimeout } from '../../base/time/wait.ts'
 import { Barrier } from '../locks/barrier.ts'
@@ -18,7 +22,17 @@ const recordingWaitMs = waitsMs.copied + 10_000
 
 type Stage = keyof typeof waitsMs
 
+/** A volume that stayed out has changed, so the group's snapshots must be taken again with it. */
+export class IncompleteGroupError extends FndError {
+  constructor() {
+    super('volume-busy')
+  }
+}
+
 export class SnapshotGroup {
+  /** Set once a snapshot has been given up with `IncompleteGroupError`. */
+  isIncomplete = false
+  readonly #areOthersUnchanged: () => boolean
   readonly #clock: TimerClock
   readonly #names: readonly string[]
   readonly #barriers: Readonly<Record<Stage, Barrier>>
@@ -29,7 +43,8 @@ export class SnapshotGroup {
   #atMs: number | undefined
 
   /** `names` has servers before their clients. */
-  constructor(clock: TimerClock, names: readonly string[]) {
+  constructor(clock: TimerClock, names: readonly string[], areOthersUnchanged = () => true) {
+    this.#areOthersUnchanged = areOthersUnchanged
     this.#clock = clock
     this.#names = names
     this.#barriers = {
@@ -62,6 +77,9 @@ export class SnapshotGroup {
   async untilAllFrozen(name: string): Promise<number> {
     await this.#meet('frozen', name)
     this.#frozen.add(name)
+    if (this.isLate(name) || this.#atMs === undefined)
+      this.isIncomplete ||= !this.#areOthersUnchanged()
+    if (this.isIncomplete) throw new IncompleteGroupError()
     if (this.isLate(name)) return this.#clock.nowMs()
     this.#atMs ??= this.#clock.nowMs()
     return this.#atMs

@@ -31,11 +31,20 @@ const isOutcome = is.object({
   name: is.text,
   snapshot: is.optional(isSnapshot),
   failure: is.optional(is.object({ code: is.text, message: is.text })),
+  /** The wait that the volume needs before its app's next frequent snapshots. */
+  intervalMs: is.optional(is.count),
 })
 
 export const stepMethod = new PeerMethod('volume.snapshot-together', {
   request: inBody(isStepRequest),
   response: inBody(is.array(isOutcome)),
+})
+
+/** Responds with the time until the other volumes of the app are ready for a round. */
+export const frequentMethod = new PeerMethod('volume.snapshot-frequent', {
+  request: inHead(is.object({ name: is.text })),
+  response: inHead(is.object({ waitMs: is.count })),
+  timeoutMs: 60_000,
 })
 
 export const periodicMethod = new PeerMethod('volume.snapshot-app', {

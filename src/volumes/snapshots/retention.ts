@@ -1,7 +1,9 @@
 /** Decides which snapshots are kept. Pure. */
-import type { SnapshotReason, StoredSnapshot } from '../../model/volumes/volume.ts'
+import { numbersOfRow, packsOfRow, type SnapshotRow } from '../../model/volumes/snapshot-rows.ts'
+import type { PackSizes, SnapshotReason, StoredSnapshot } from '../../model/volumes/volume.ts'
 
 const hourMs = 3_600_000
+export const frequentKeptMs = hourMs
 const latestMax = 5
 /** How many snapshots of each kind are kept that someone asked for, or that precede a change. */
 const eventsMax = 10
@@ -43,14 +45,13 @@ function searched(all: readonly StoredSnapshot[], nowMs: number): StoredSnapshot
   return first && nowMs - lastMs <= searchGapMs ? all.slice(0, all.indexOf(first)) : []
 }
 
-/** Returns the numbers to drop. `all` is sorted oldest first, and its last is always kept. */
-export function snapshotsToDrop(all: readonly StoredSnapshot[], limitBytes: number): number[] {
+/** The rows whose last snapshot is kept whether or not it is a frequent one, if there is room. */
+export function lastingRows(all: readonly SnapshotRow[], nowMs: number): Set<SnapshotRow> {
   const lastOf = (count: number, reasons: (reason: SnapshotReason) => boolean) =>
     all.filter(({ reason }) => reasons(reason)).slice(-count)
-  const nowMs = all.at(-1)?.atMs ?? 0
-  const wanted = new Set([
+  return new Set([
     ...undoPoints(all, nowMs).slice(-undoPointsMax),
-    ...searched(all, nowMs),
+    ...searched(all, nowMs).filter(({ isFrequent }) => !isFrequent),
     ...lastOf(latestMax, reason => reason !== 'restore'),
     ...lastOf(eventsMax, reason => reason === 'manual'),
     ...lastOf(eventsMax, reason => reason === 'restore'),
@@ -62,18 +63,42 @@ export function snapshotsToDrop(all: readonly StoredSnapshot[], limitBytes: numb
       return [...lastByPeriod.values()].slice(-count)
     }),
   ])
+}
+
+/** Returns the numbers to drop. `all` is sorted oldest first, and its last is always kept. */
+export function snapshotsToDrop(
+  all: readonly SnapshotRow[],
+  limitBytes: number,
+  nowMs: number = all.at(-1)?.atMs ?? 0,
+): number[] {
   // A limit that was set too low by mistake must not cost the history.
   const presentBytes = Object.values(all.at(-1)?.sizes ?? {}).reduce((sum, one) => sum + one, 0)
-  const bytesMax = limitFactor * Math.max(limitBytes, presentBytes)
+  const stillFits = countUpTo(limitFactor * Math.max(limitBytes, presentBytes))
+  const newestFirst = all.toReversed()
+  const lasting = lastingRows(all, nowMs)
+  const kept = new Set(firstUndoPoints(all, nowMs).map(({ number }) => number))
+  for (const row of newestFirst.filter(one => lasting.has(one)))
+    if (stillFits(row.packs) || row === all.at(-1)) kept.add(row.number)
+  // Frequent snapshots get only the space that the others leave.
+  const mayBeRestored = new Set(searched(all, nowMs))
+  // The snapshot of a backup takes the place of a frequent one, and must not leave a gap.
+  const periodic = newestFirst.filter(({ reason }) => reason === 'periodic')
+  for (const row of periodic.some(({ isFrequent }) => isFrequent) ? periodic : []) {
+    const isWanted = nowMs - row.atMs <= frequentKeptMs || mayBeRestored.has(row)
+    if (isWanted && stillFits(packsOfRow(row))) for (const one of numbersOfRow(row)) kept.add(one)
+  }
+  return all.flatMap(numbersOfRow).filter(number => !kept.has(number))
+}
+
+/** Returns a function that adds packs to a total, and says whether that is within the limit. */
+function countUpTo(bytesMax: number): (packs: PackSizes) => boolean {
   const counted = new Set<string>()
   let bytes = 0
-  for (const snapshot of all.filter(one => wanted.has(one)).reverse()) {
-    for (const [hash, size] of Object.entries(snapshot.packs)) {
+  return packs => {
+    for (const [hash, size] of Object.entries(packs)) {
       if (!counted.has(hash)) bytes += size
       counted.add(hash)
     }
-    if (bytes > bytesMax && snapshot !== all.at(-1)) wanted.delete(snapshot)
+    return bytes <= bytesMax
   }
-  for (const snapshot of firstUndoPoints(all, nowMs)) wanted.add(snapshot)
-  return all.filter(one => !wanted.has(one)).map(({ number }) => number)
 }

@@ -14,7 +14,10 @@ export interface PauseContext {
   readonly obstacle: string | undefined
 }
 
-export function pauseWarnings({ longPause, first }: Home, context: PauseContext): Warning[] {
+export function pauseWarnings(
+  { snapshots: { longPause }, first }: Home,
+  context: PauseContext,
+): Warning[] {
   if (longPause === undefined) return []
   const { pauseMs, windowMs } = longPause
   const message =
@@ -36,17 +39,17 @@ function diskAdvice({ isOnBtrfs, obstacle }: PauseContext): string {
 export function snapshotWarnings(home: Home, volume: Volume): Warning[] {
   const { name } = volume
   const age = lastSnapshotText(volume, Date.now())
-  if (home.snapshotFailure !== undefined) {
-    const message = `the volume ${name} cannot be copied, and ${age}: ${home.snapshotFailure}`
+  if (home.snapshots.failure !== undefined) {
+    const message = `the volume ${name} cannot be copied, and ${age}: ${home.snapshots.failure}`
     const hint = 'fnd keeps trying; check the free disk space of all nodes'
     return [{ code: 'volume-snapshot-failed', message, subject: name, hint }]
   }
-  if (!home.isSnapshotOverdue || home.problem) return []
-  const atRisk = `the writes of up to ${ageText(home.atRiskMs)} are at risk`
+  if (!home.snapshots.isOverdue || home.problem) return []
+  const atRisk = `the writes of up to ${ageText(home.snapshots.atRiskMs)} are at risk`
   const message = `a snapshot of the volume ${name} is overdue, so ${atRisk}; ${age}`
   const hint =
-    home.restMs > 0
-      ? `the last one froze the app for long, so the next waits ${ageText(home.restMs)} more; ` +
+    home.snapshots.restMs > 0
+      ? `the last one froze the app for long, so the next waits ${ageText(home.snapshots.restMs)} more; ` +
         `to take one now, run: fnd volumes snapshot ${shellWord(name)}`
       : 'wait for a slow restart or a large copy to end, or check the disks and network'
   return [{ code: 'volume-snapshot-overdue', message, subject: name, hint }]

@@ -420,7 +420,7 @@ test('a recovery names every row that it drops, however many', async () => {
   ])
 })
 
-async function fillVolume(dataDir: string): Promise<void> {
+async function fillVolume(dataDir: string, isFrequent = false): Promise<void> {
   await using store = await openQueueing(dataDir)
   const { state } = store
   const changing = { type: 'volume.change', id: 'v' } as const
@@ -429,11 +429,21 @@ async function fillVolume(dataDir: string): Promise<void> {
   for (const number of [1, 2]) {
     const root = `pack${number}`
     const sizes = { sizes: {}, copiedBytes: 0, pauseMs: 0 }
-    const snapshot = { number, atMs: 1, reason: 'manual', root, ...sizes } as const
+    const snapshot = { number, atMs: 1, reason: 'manual', root, isFrequent, ...sizes } as const
     const change = { do: 'snapshot', snapshot, packs: { [root]: 1 }, drops: [] } as const
     await state.proposeLocally({ ...changing, revision: number, change })
   }
 }
+
+test('a recovery keeps the packs of frequent snapshots that share a row', async () => {
+  using dir = temporaryDir()
+  await fillVolume(dir.path, true)
+  runSql(dir.path, "UPDATE volume_packs SET hash = 'flipped' WHERE hash = 'pack1'")
+  await recoverData(dir.path)
+  await using store = await openQueueing(dir.path)
+  expect(store.state.volumeSnapshots('v')).toMatchObject([{ number: 2, earlier: [{ number: 1 }] }])
+  expect(store.state.volumePacks()).toEqual(['pack1', 'pack2'])
+})
 
 test.each([
   [1, 2],

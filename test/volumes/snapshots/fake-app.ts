@@ -5,7 +5,12 @@ import { FndError } from '../../../src/base/errors.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { sleep } from '../../../src/base/time/wait.ts'
 import type { PeerHandlers } from '../../../src/cluster/link/types.ts'
-import { changedVolume, type Volume, type VolumeChange } from '../../../src/model/volumes/volume.ts'
+import {
+  changedVolume,
+  type StoredSnapshot,
+  type Volume,
+  type VolumeChange,
+} from '../../../src/model/volumes/volume.ts'
 import type { CaptureOptions } from '../../../src/volumes/deps.ts'
 import type { Home } from '../../../src/volumes/home.ts'
 import { VolumeReconciler } from '../../../src/volumes/reconciler.ts'
@@ -26,6 +31,11 @@ interface Behaviour {
   readMs?: number
   isUnchanged?: boolean
   fails?: boolean
+  /** The time of the last write. Without it, the volume is written all the time. */
+  changedMs?: number
+  isUnwatched?: boolean
+  checkMs?: number
+  onCopied?: () => void
 }
 
 /** The service `app` is a client of `db`. */
@@ -33,9 +43,12 @@ export class FakeApp implements Disposable {
   /** Lines such as `freeze db`, `read db`, `thaw db` and `record db`. */
   readonly events: string[] = []
   readonly disks: Record<string, Behaviour> = {}
+  defaults: Behaviour = {}
   readonly times: Record<string, (number | string)[]> = {}
   readonly calls: PeerHandlers['calls'][] = [{}, {}]
   readonly nodes: readonly [VolumeReconciler, VolumeReconciler]
+  readonly cluster = { version: 12, nodes: [1, 2] }
+  readonly #snapshots = new Map<string, StoredSnapshot[]>()
   readonly #listeners: (() => void)[] = []
   #volumes: Volume[]
 
@@ -71,6 +84,17 @@ export class FakeApp implements Disposable {
     return this.nodes.flatMap(node => node.homes.get(`shop/${id}`) ?? [])[0] as Home
   }
 
+  changeCluster(changes: Partial<FakeApp['cluster']>): void {
+    Object.assign(this.cluster, changes)
+    for (const listener of this.#listeners) listener()
+  }
+
+  /** Lets time pass until the work is done. */
+  async during<T>(work: Promise<T>): Promise<T> {
+    while (Bun.peek.status(work) === 'pending') await pass(0.25)
+    return work
+  }
+
   /** The volumes of one kind of event, in order. */
   seen(verb: string): string[] {
     return this.events.filter(one => one.startsWith(verb)).map(one => one.slice(verb.length + 1))
@@ -83,10 +107,13 @@ export class FakeApp implements Disposable {
   #openNode(nodeId: number): VolumeReconciler {
     const state = {
       volumes: () => this.#volumes,
-      nodes: () => [1, 2].map(id => ({ id, name: `n${id}`, state: 'active' })),
-      volumeSnapshots: (id: string) =>
-        this.#volumes.flatMap(one => (one.id === id && one.last ? { ...one.last, packs: {} } : [])),
-      propose: async ({ id, change }: { id: string; change: VolumeChange }) => {
+      nodes: () => this.cluster.nodes.map(id => ({ id, name: `n${id}`, state: 'active' })),
+      clusterVersion: () => this.cluster.version,
+      volumeSnapshots: (id: string) => this.#snapshots.get(id) ?? [],
+      propose: async ({ id, change }: { id: string; change?: VolumeChange }) => {
+        if (change === undefined) return { ok: this.events.push(`delete ${id}`) > 0 }
+        if (change.do === 'snapshot')
+          this.#snapshots.getOrInsert(id, []).push({ ...change.snapshot, packs: {} })
         this.#volumes = this.#volumes.map(
           one => (one.id === id && changedVolume(one, change)) || one,
         )
@@ -115,7 +142,16 @@ export class FakeApp implements Disposable {
     const nothing = async () => undefined
     const disk = {
       has: () => true,
-      changedAgoMs: async () => 0,
+      changedAgoMs: async ({ id }: Volume) => {
+        const { changedMs, checkMs } = this.disks[id] ?? {}
+        if (changedMs !== undefined) this.events.push(`check ${id}`)
+        if (checkMs) await sleep(clock, checkMs)
+        return Date.now() - (changedMs ?? Date.now())
+      },
+      unchangedForMs: ({ id }: Volume) => {
+        const { changedMs, isUnwatched } = this.disks[id] ?? {}
+        return changedMs === undefined || isUnwatched ? undefined : Date.now() - changedMs
+      },
       capture: this.#capture.bind(this),
       stage: nothing,
       unstage: nothing,
@@ -131,12 +167,24 @@ export class FakeApp implements Disposable {
     return new VolumeReconciler({ cluster, disk, users, log: pino({ level: 'silent' }) } as never)
   }
 
-  async #capture({ id }: Volume, { needsPause, frozen }: CaptureOptions): Promise<object> {
-    const { bytes = 2 ** 33, copyMs = 1, readMs = 1, isUnchanged, fails } = this.disks[id] ?? {}
-    await sleep(clock, copyMs)
+  async #capture({ id, last }: Volume, { needsPause, frozen }: CaptureOptions): Promise<object> {
+    const {
+      bytes = 2 ** 33,
+      copyMs = 1,
+      readMs = 1,
+      isUnchanged,
+      fails,
+    } = { ...this.defaults, ...this.disks[id] }
+    if (copyMs > 0) await sleep(clock, copyMs)
+    this.disks[id]?.onCopied?.()
+    const { changedMs } = this.disks[id] ?? {}
+    const root = changedMs === undefined ? crypto.randomUUID() : String(changedMs)
     if (fails) throw new FndError('disk-full')
-    if (await needsPause(!isUnchanged))
-      await frozen(() => sleep(clock, readMs).then(() => void this.events.push(`read ${id}`)))
-    return { root: crypto.randomUUID(), packs: {}, sizes: { data: bytes }, copiedBytes: 0 }
+    if (await needsPause(!isUnchanged && root !== last?.root))
+      await frozen(async () => {
+        if (readMs > 0) await sleep(clock, readMs)
+        this.events.push(`read ${id}`)
+      })
+    return { root, packs: {}, sizes: { data: bytes }, copiedBytes: 0 }
   }
 }

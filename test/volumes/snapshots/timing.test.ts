@@ -27,12 +27,12 @@ test('a volume with an interval stays out of other rounds, and is not overdue', 
   app.events.length = 0
   await pass(250)
   expect(app.seen('read')).toEqual(['app', 'app', 'app', 'app'])
-  expect(app.homeOf('db').isSnapshotOverdue).toBe(false)
+  expect(app.homeOf('db').snapshots.isOverdue).toBe(false)
   await pass(20)
   expect(app.seen('read').slice(4)).toEqual(['db', 'app'])
   app.disks.db = { copyMs: 1e9 }
   await pass(400)
-  expect(app.homeOf('db').isSnapshotOverdue).toBe(true)
+  expect(app.homeOf('db').snapshots.isOverdue).toBe(true)
 })
 
 test('volumes with the same interval get back in step, and a new one applies at once', async () => {

@@ -1,7 +1,8 @@
 import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import { pathsText } from '../../../volumes/messages/sharing-texts.ts'
-import { sizeText, takenText } from '../../../volumes/messages/texts.ts'
+import { withoutMostFrequent } from '../../../volumes/messages/snapshot-list.ts'
+import { atRiskText, sizeText, takenText } from '../../../volumes/messages/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
 import { confirmLoss, yesOption } from '../../confirm.ts'
 import { fnArgumentHelp } from '../../flags/options.ts'
@@ -22,6 +23,7 @@ interface Confirmed {
 }
 
 interface RestoreOptions extends Confirmed {
+  readonly at?: string
   readonly beforeDeploy?: number
   readonly snapshots?: ReadonlyMap<string, number>
 }
@@ -60,9 +62,11 @@ export function addVolumes(program: CliCommand): void {
     'shop/web 12',
     'restarts the app',
   )
+    .example('fnd volumes restore shop/db --at 14:03:20', 'as it was just before that time, in UTC')
     .example('fnd volumes restore shop --before-deploy 7', 'all volumes, after a bad migration')
     .argument('<app[/fn]>', 'one volume as app/name, or a whole app')
     .argument('[snapshot]', 'for one volume: number of the snapshot', snapshotNumber)
+    .option('--at <time>', 'for one volume: its last snapshot before this time')
     .option(
       '--before-deploy <number>',
       "for an app: go back to before this deploy's first job",
@@ -189,9 +193,10 @@ async function list(session: Session): Promise<void> {
     `${one.node_name} (${one.node})`,
     sizeText(one.bytes) + (one.bytes_max === null ? '' : ` of ${sizeText(one.bytes_max)}`),
     takenText(one.last_snapshot, Date.now()),
+    atRiskText(one),
     one.problem === undefined ? one.state : `${one.state}: ${one.problem}`,
   ])
-  const heading = ['NAME', 'PATH', 'NODE', 'SIZE', 'LAST SNAPSHOT', 'STATE']
+  const heading = ['NAME', 'PATH', 'NODE', 'SIZE', 'LAST SNAPSHOT', 'AT RISK', 'STATE']
   await session.print(items, () =>
     rows[0]
       ? formatTable(heading, rows)
@@ -218,7 +223,13 @@ async function listSnapshots(session: Session, name: string | undefined): Promis
   const empty = 'no snapshots yet'
   const snapshotsOf = async (path: string) => {
     const { names } = await requireVolume(session, path)
-    return (await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)).items
+    const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
+    const shown = session.isJson ? items : withoutMostFrequent(items)
+    if (shown.length < items.length)
+      session.noteOnce(
+        'note: most frequent snapshots are left out; list them with --json, or restore one with --at <time>',
+      )
+    return shown
   }
   if (name !== undefined) {
     const items = await snapshotsOf(name)
@@ -248,17 +259,19 @@ async function restore(
   session: Session,
   name: string,
   snapshot: number | undefined,
-  { beforeDeploy, snapshots, yes = false }: RestoreOptions,
+  { at, beforeDeploy, snapshots, yes = false }: RestoreOptions,
 ): Promise<void> {
   const app = name.replace(/\/$/, '')
-  const [point, other] = [snapshot, beforeDeploy, snapshots].filter(one => one !== undefined)
-  if (point === undefined || other !== undefined || (!snapshot && app.includes('/'))) {
-    const message =
-      'name a volume and a snapshot, or an app and either --before-deploy or --snapshots'
-    throw new CliError('usage', message, { hint: 'see: fnd volumes restore --help' })
-  }
-  if (snapshot !== undefined) return restoreVolume(session, name, snapshot, yes)
-  await (await import('./restore/whole-app.ts')).restoreAppVolumes(session, app, point, yes)
+  const ofVolume = snapshot ?? at
+  const ofApp = beforeDeploy ?? snapshots
+  const isSingle =
+    [snapshot, at, beforeDeploy, snapshots].filter(one => one !== undefined).length === 1
+  if (isSingle && ofVolume !== undefined) return restoreVolume(session, name, ofVolume, yes)
+  if (isSingle && ofApp !== undefined && !app.includes('/'))
+    return (await import('./restore/whole-app.ts')).restoreAppVolumes(session, app, ofApp, yes)
+  const message =
+    'name a volume and a snapshot or --at, or an app and either --before-deploy or --snapshots'
+  throw new CliError('usage', message, { hint: 'see: fnd volumes restore --help' })
 }
 
 async function copy(

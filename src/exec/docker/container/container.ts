@@ -358,7 +358,7 @@ export class Container {
     return thaw
   }
 
-  get freezer(): Pick<Freezer, 'requests' | 'lock' | 'onOutage'> {
+  get freezer(): Pick<Freezer, 'longPauses' | 'lock' | 'onOutage'> {
     return this.#freezer
   }
 

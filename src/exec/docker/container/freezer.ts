@@ -29,13 +29,13 @@ const retryMs = 200
 const refusalsMax = 3
 /** How long the daemon gets to resume a container, before fnd thaws its cgroup. */
 const thawAfterMs = 1000
+/** A volume that is being written is frozen every few seconds, for much less than this. */
+const longPauseMs = 250
 
 /** The methods reject with `FndError`. */
 export class Freezer {
   /** Also true while the result of a request is unknown. */
   isPaused = false
-  /** Counts the pauses and resumes, so that others can tell whether one has happened meanwhile. */
-  requests = 0
   /**
    * Runs pauses and starts of commands one at a time. Docker deadlocks if a container is paused
    * while a command starts in it.
@@ -49,10 +49,18 @@ export class Freezer {
   #resuming: Promise<void> | undefined
   #thawAtMs = 0
   #isStuck = false
+  #pausedSinceMs: number | undefined
+  #longPauses = 0
 
   constructor(target: FreezerTarget, isDisposable: boolean) {
     this.#target = target
     this.#isDisposable = isDisposable
+  }
+
+  /** Counts the pauses that could make a command fail, including one that has not ended. */
+  get longPauses(): number {
+    const pausedMs = performance.now() - (this.#pausedSinceMs ?? Infinity)
+    return this.#longPauses + (pausedMs > longPauseMs ? 1 : 0)
   }
 
   /**
@@ -63,6 +71,7 @@ export class Freezer {
     // A late resume would let the container write during a snapshot.
     if (this.#resuming !== undefined) throw this.#noResponse()
     const pausing = this.lock.run(async () => {
+      this.#pausedSinceMs ??= performance.now()
       await this.#change(handle => handle.pause())
       // The flag is set under the lock, because a start that is waiting for the lock reads it next.
       this.isPaused = true
@@ -70,7 +79,10 @@ export class Freezer {
     try {
       if (!(await resolvesWithin(systemClock, pausing, this.#deadlineMs))) throw this.#noResponse()
     } catch (cause) {
-      if (!isUnavailable(cause)) throw cause
+      if (!isUnavailable(cause)) {
+        this.#endPause()
+        throw cause
+      }
       if (this.#isDisposable) void this.#target.remove()
       else void this.#resumeAfter(pausing)
       throw cause
@@ -81,6 +93,7 @@ export class Freezer {
     if (this.#isDisposable) {
       await this.#change(handle => handle.unpause())
       this.isPaused = false
+      this.#endPause()
     } else if (!(await resolvesWithin(systemClock, this.#resumeAfter(), this.#deadlineMs))) {
       throw this.#noResponse()
     }
@@ -97,6 +110,7 @@ export class Freezer {
     this.isPaused = true
     this.#resuming ??= this.#resumeWithWatchdog(pausing).finally(() => {
       this.#resuming = undefined
+      this.#endPause()
     })
     return this.#resuming
   }
@@ -153,6 +167,11 @@ export class Freezer {
     }
   }
 
+  #endPause(): void {
+    this.#longPauses = this.longPauses
+    this.#pausedSinceMs = undefined
+  }
+
   #reportStuck(isStuck: boolean): void {
     if (isStuck === this.#isStuck) return
     this.#isStuck = isStuck
@@ -160,7 +179,6 @@ export class Freezer {
   }
 
   async #change(act: (handle: Handle) => Promise<unknown>): Promise<void> {
-    this.requests += 1
     try {
       await this.#target.request(act, this.#isDisposable ? responseMsMax : lateResponseMsMax)
     } catch (cause) {

@@ -5,6 +5,16 @@ import * as is from '../../../base/shape.ts'
 import { isDirsByName } from '../../../model/named-volumes/layout.ts'
 import { rankNodes } from '../../../model/named-volumes/placement.ts'
 import {
+  appendToRow,
+  findSnapshot,
+  lastOfRow,
+  numbersOfRow,
+  packsOfRow,
+  removeFromRow,
+  type SnapshotRow,
+  sharesRow,
+} from '../../../model/volumes/snapshot-rows.ts'
+import {
   changedVolume,
   isVolumeChange,
   namedVolumesSince,
@@ -45,7 +55,12 @@ export const lastSnapshotsSql = `SELECT id, name,
   (SELECT s.record FROM volume_snapshots s WHERE volume_id = id ORDER BY number DESC) AS last
   FROM volumes ORDER BY name`
 
-const changed = done([{ kind: 'table', id: 'volumes' }])
+const changed = done([
+  { kind: 'table', id: 'volumes' },
+  { kind: 'table', id: 'volume_packs' },
+])
+/** Most frequent snapshots release no pack, so nobody has to read the list of all packs again. */
+const appended = done([{ kind: 'table', id: 'volumes' }])
 /** An id names a directory. */
 const isId = is.where(is.text, id => /^[\w-]{1,64}$/.test(id))
 const createShape = {
@@ -116,12 +131,7 @@ export function adoptVolumes(
       old = { ...old, last: withoutPacks(snapshot) }
     }
     putVolume(tx, changedVolume(old, { do: 'take-over', to: nodeId }) ?? old)
-    const older = snapshotsOf(tx, old.id).slice(0, -1)
-    dropSnapshots(
-      tx,
-      old.id,
-      older.map(one => one.number),
-    )
+    dropSnapshots(tx, old.id, snapshotsOf(tx, old.id).flatMap(numbersOfRow).slice(0, -1))
   }
 }
 
@@ -168,12 +178,17 @@ function changeVolume(tx: Tx, { id, revision, change }: is.Fields<typeof changeS
   const isActive = tx.get('SELECT * FROM nodes WHERE id = ?', next.home)?.state === 'active'
   if (next.home !== old.home && !isActive) return conflict('node-draining')
   if (change.do === 'snapshot') {
-    addSnapshot(tx, id, { ...change.snapshot, packs: change.packs })
+    const previous = sharesRow(old.last, change.snapshot) ? lastRowOf(tx, old) : undefined
+    addSnapshot(tx, id, { ...change.snapshot, packs: change.packs }, previous)
+    if (previous !== undefined && change.drops.length === 0) {
+      putVolume(tx, next)
+      return appended
+    }
     dropSnapshots(tx, id, change.drops)
   }
   const restores = restoredBy(old, change)
   if (restores !== undefined) {
-    const restored = snapshotsOf(tx, id).find(one => one.number === restores)
+    const restored = findSnapshot(snapshotsOf(tx, id), restores)
     if (restored === undefined || old.last === undefined) return conflict('volume-not-found')
     const { root, sizes, packs } = restored
     const { atMs } = change.do === 'hand-over' ? old.last : restored
@@ -237,7 +252,8 @@ function deleteSnapshots(
   return changed
 }
 
-function withoutPacks({ packs: _, ...snapshot }: StoredSnapshot): VolumeSnapshot {
+function withoutPacks(row: SnapshotRow): VolumeSnapshot {
+  const { packs: _, ...snapshot } = lastOfRow(row)
   return snapshot
 }
 
@@ -246,28 +262,36 @@ function restoredBy({ move }: Volume, change: VolumeChange): number | undefined 
   return change.do === 'hand-over' ? move?.restores : undefined
 }
 
-function addSnapshot(tx: Tx, id: string, snapshot: StoredSnapshot): void {
-  tx.run(
-    'INSERT INTO volume_snapshots VALUES (?, ?, ?)',
-    id,
-    snapshot.number,
-    JSON.stringify(snapshot),
-  )
+/** With `previous`, the snapshot joins that row. */
+function addSnapshot(tx: Tx, id: string, snapshot: StoredSnapshot, previous?: SnapshotRow): void {
+  replaceRow(tx, id, previous, previous ? appendToRow(previous, snapshot) : snapshot)
   for (const hash of Object.keys(snapshot.packs)) {
+    if (previous !== undefined && hash in previous.packs) continue
     tx.run('INSERT INTO volume_packs VALUES (?, ?) ON CONFLICT DO NOTHING', hash, id)
   }
 }
 
 function dropSnapshots(tx: Tx, id: string, numbers: readonly number[]): void {
-  const all = snapshotsOf(tx, id)
-  const kept = all.filter(one => !numbers.includes(one.number)).reverse()
-  for (const { number, packs } of all.filter(one => !kept.includes(one))) {
-    tx.run('DELETE FROM volume_snapshots WHERE volume_id = ? AND number = ?', id, number)
-    for (const hash of Object.keys(packs)) {
-      if (kept.some(one => hash in one.packs)) continue
-      tx.run('DELETE FROM volume_packs WHERE hash = ? AND volume_id = ?', hash, id)
-    }
-  }
+  if (numbers.length === 0) return
+  const dropped = new Set(numbers)
+  const released = new Set<string>()
+  const kept = snapshotsOf(tx, id).flatMap(row => {
+    if (!numbersOfRow(row).some(number => dropped.has(number))) return row
+    const rest = removeFromRow(row, dropped)
+    replaceRow(tx, id, row, rest)
+    for (const hash of Object.keys(packsOfRow(row))) released.add(hash)
+    return rest ?? []
+  })
+  for (const row of kept) for (const hash of Object.keys(packsOfRow(row))) released.delete(hash)
+  for (const hash of released)
+    tx.run('DELETE FROM volume_packs WHERE hash = ? AND volume_id = ?', hash, id)
+}
+
+function replaceRow(tx: Tx, id: string, old?: SnapshotRow, next?: SnapshotRow): void {
+  if (old !== undefined)
+    tx.run('DELETE FROM volume_snapshots WHERE volume_id = ? AND number = ?', id, old.number)
+  if (next !== undefined)
+    tx.run('INSERT INTO volume_snapshots VALUES (?, ?, ?)', id, next.number, JSON.stringify(next))
 }
 
 export function putVolume(tx: Tx, volume: Volume): void {
@@ -283,9 +307,14 @@ function allVolumes(rows: Rows): Volume[] {
   return rows.all('SELECT * FROM volumes ORDER BY name').map(recordOf<Volume>)
 }
 
-function snapshotsOf(rows: Rows, id: string): StoredSnapshot[] {
+function lastRowOf(rows: Rows, { id, last }: Volume): SnapshotRow | undefined {
+  const sql = 'SELECT * FROM volume_snapshots WHERE volume_id = ? AND number = ?'
+  return rows.all(sql, id, last?.number ?? 0).map(recordOf<SnapshotRow>)[0]
+}
+
+function snapshotsOf(rows: Rows, id: string): SnapshotRow[] {
   const sql = 'SELECT * FROM volume_snapshots WHERE volume_id = ? ORDER BY number'
-  return rows.all(sql, id).map(recordOf<StoredSnapshot>)
+  return rows.all(sql, id).map(recordOf<SnapshotRow>)
 }
 
 function recordOf<T>(row: Row): T {

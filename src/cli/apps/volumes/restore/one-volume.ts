@@ -9,34 +9,54 @@ import { confirmLoss } from '../../../confirm.ts'
 import type { Session } from '../../../session.ts'
 import { type FoundVolume, requireShared } from '../find.ts'
 import { prepareVolumeCheck } from '../users.ts'
+import { parseRestoreTime, requireSnapshotAt, zoneNoteOf } from './at-time.ts'
 import { requireSnapshot } from './plan.ts'
 
+/** `wanted` is the number of a snapshot, or the text of `--at`. */
 export async function restoreVolume(
   session: Session,
   name: string,
-  snapshot: number,
+  wanted: number | string,
   yes: boolean,
 ): Promise<void> {
   const { client, terminal } = session
+  const choose = chooserOf(session, name, wanted)
   const { volume, names } = await requireShared(session, name)
   noteLaterNames(session, volume)
   warnOfGroup(session, volume)
+  const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
+  const chosen = choose(items)
+  const { number, created_at } = chosen
+  const instant = typeof wanted === 'string' ? `, which shows ${created_at}` : ''
   if (!yes) {
-    const { items } = await client.request('GET /fnd/v1/volumes/:app/:fn/snapshots', names)
-    terminal.note(goingBackText(name, requireSnapshot(name, items, snapshot)))
+    terminal.note(goingBackText(name, chosen))
+    if (instant) terminal.note(`It shows the files as they were at ${created_at}.`)
     terminal.note('A new snapshot saves the present files first.')
     await confirmLoss(terminal, 'a restore', name)
   }
   const checkApp = await prepareVolumeCheck(session, [volume], 'running')
-  const previous = (await restoreSnapshot(client, names, snapshot))?.number
+  const previous = (await restoreSnapshot(client, names, number))?.number
   const undo = previous === undefined ? '' : `; snapshot ${previous} has the files from before`
-  const text = `restored snapshot ${snapshot} of ${name}${undo}`
+  const text = `restored snapshot ${number} of ${name}${instant}${undo}`
   // The way back matters most if the app does not work with the restored files.
   await checkApp().catch(error => {
     terminal.note(text)
     throw error
   })
-  await session.print({ restored: snapshot, previous }, () => text)
+  await session.print({ restored: number, previous, ...(instant && { created_at }) }, () => text)
+}
+
+/** Checks a time before any request is sent. */
+function chooserOf(
+  session: Session,
+  name: string,
+  wanted: number | string,
+): (snapshots: readonly WireVolumeSnapshot[]) => WireVolumeSnapshot {
+  if (typeof wanted === 'number') return snapshots => requireSnapshot(name, snapshots, wanted)
+  const note = zoneNoteOf(wanted, -new Date().getTimezoneOffset())
+  if (note !== undefined) session.noteOnce(note)
+  const atMs = parseRestoreTime(wanted, Date.now())
+  return snapshots => requireSnapshotAt(name, snapshots, atMs)
 }
 
 /** Returns the snapshot that has the files from before. */

@@ -1,0 +1,192 @@
+/**
+ * Snapshots that follow the writes, on three nodes: how many seconds the loss of a volume's home
+ * costs, and what SQLite and PostgreSQL pay for that, compared with `--snapshot-every 1m`.
+ */
+
+import { parseArgs } from 'node:util'
+import { $ } from 'bun'
+import type { WireVolume, WireVolumeSnapshot } from '../src/wire/volumes.ts'
+import { LocalCluster } from '../test/cluster-e2e/local-cluster.ts'
+import { Workspace } from '../test/deploy/workspace.ts'
+import type { Fnd } from '../test/e2e/fnd.ts'
+import { deployPostgres, urlOf } from '../test/ports/postgres.ts'
+import { until } from '../test/until.ts'
+import { type Figure, printFigures, quantile } from './figures.ts'
+import { cpuUs, median, table } from './fnd.ts'
+
+const { values } = parseArgs({
+  options: {
+    kinds: { type: 'string', default: 'sqlite,postgres' },
+    scale: { type: 'string', default: '100' },
+    // A shorter time can spare the side with `1m` its snapshot.
+    seconds: { type: 'string', default: '62' },
+  },
+})
+const seconds = Number(values.seconds)
+const route = '/fnd/v1/volumes/shop/db'
+
+/** A database in the volume shop/db. */
+interface Subject {
+  write(id: number): Promise<unknown>
+  lastId(): Promise<number>
+  /** Other writes, at a moderate rate, until it is disposed of. */
+  background?(): AsyncDisposable
+  /** Writes a second, with eight clients. */
+  peakRate(): Promise<number>
+}
+
+const sqliteServer = `
+  const fs = require('fs'), db = new (require('bun:sqlite').Database)('data/shop.db')
+  db.run('PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS ids (id INTEGER PRIMARY KEY)')
+  db.run('CREATE TABLE IF NOT EXISTS filler AS WITH n(i) AS ' +
+    '(SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100000) SELECT randomblob(1000) v FROM n')
+  const actions = {
+    add(id) {
+      fs.writeFileSync('data/' + id, 'an upload')
+      db.run('INSERT INTO ids VALUES (?)', [id])
+    },
+    change() {
+      const row = 1 + Math.floor(Math.random() * 100000)
+      db.run('UPDATE filler SET v = randomblob(1000) WHERE rowid = ?', [row])
+    },
+    last: () => db.query('SELECT max(id) FROM ids').values()[0][0],
+  }
+  require('http').createServer((request, response) => {
+    const [, name, argument] = request.url.split('/')
+    response.end(String(actions[name]?.(argument)))
+  }).listen(process.env.PORT)`
+
+async function deploySqlite(node: Fnd, user: Workspace): Promise<Subject> {
+  user.write({ 'server.js': sqliteServer, Procfile: 'web: bun server.js' })
+  await user.ok('deploy . --app shop --name db --volume data --min-instances 1')
+  async function get(path: string): Promise<string> {
+    const response = await fetch(`${node.url}/t/shop/db/${path}`)
+    if (!response.ok) throw new Error(await response.text())
+    return response.text()
+  }
+  return {
+    write: id => get(`add/${id}`),
+    lastId: async () => Number(await get('last')),
+    async peakRate() {
+      let count = 0
+      const endMs = performance.now() + seconds * 1000
+      const client = async () => {
+        for (; performance.now() < endMs; count++) await get('change')
+      }
+      await Promise.all(Array.from({ length: 8 }, client))
+      return count / seconds
+    },
+  }
+}
+
+async function deployPgbench(node: Fnd, user: Workspace): Promise<Subject> {
+  const url = urlOf(await deployPostgres(node, user))
+  await user.ok('fns update shop/db --memory 2048')
+  await $`pgbench -iq -I dtGvp -s ${values.scale} ${url}`.quiet()
+  await $`psql ${url} -c 'CREATE TABLE ids (id int PRIMARY KEY)' -c checkpoint`.quiet()
+  const sql = new Bun.SQL(url, { max: 1 })
+  return {
+    write: id => sql`INSERT INTO ids VALUES (${id})`,
+    lastId: async () => Number(await $`psql ${url} -Atc 'SELECT max(id) FROM ids'`.text()),
+    background: () =>
+      Bun.spawn(['pgbench', '-n', '-c4', '-R100', '-T86400', url], {
+        stdout: 'ignore',
+        stderr: 'ignore',
+      }),
+    async peakRate() {
+      return Number(/tps = ([\d.]+)/.exec(await $`pgbench -n -c8 -T ${seconds} ${url}`.text())?.[1])
+    },
+  }
+}
+
+/** When each write was acknowledged. Its id is its position, counted from 1. */
+type Acknowledged = number[]
+
+/** Writes every 20 ms, and returns the 99th percentile of the waits. */
+async function writeSteadily(subject: Subject, acknowledged: Acknowledged): Promise<number> {
+  await using _ = subject.background?.()
+  const waitsMs: number[] = []
+  for (const endMs = Date.now() + seconds * 1000; Date.now() < endMs; await Bun.sleep(20)) {
+    const startMs = performance.now()
+    await subject.write(acknowledged.length + 1)
+    waitsMs.push(performance.now() - startMs)
+    acknowledged.push(Date.now())
+  }
+  return quantile(waitsMs, 0.99)
+}
+
+/** Runs a load from the end of a snapshot on, and prints what the snapshots cost meanwhile. */
+async function observe(cluster: LocalCluster, label: string, load: () => Promise<number>) {
+  const node = cluster.node(0)
+  const first: WireVolumeSnapshot = await node.api('POST', `${route}/snapshots`)
+  const cpuS = () => cluster.nodes.reduce((sum, { pid }) => sum + cpuUs(pid) / 1e6, 0)
+  const cpuBeforeS = cpuS()
+  const loading = load()
+  let atRiskS = 0
+  for (; Bun.peek.status(loading) === 'pending'; await Bun.sleep(330)) {
+    const [volume]: WireVolume[] = (await node.api('GET', '/fnd/v1/volumes')).items
+    atRiskS = Math.max(atRiskS, volume?.seconds_at_risk ?? 0)
+  }
+  const all: WireVolumeSnapshot[] = (await node.api('GET', `${route}/snapshots`)).items
+  const pausesMs = all.filter(one => one.number > first.number).map(one => one.pause_ms)
+  const value = await loading
+  console.log(
+    `${label}: ${value.toFixed(1)}; ${pausesMs.length} snapshots, which paused for ` +
+      `${median(pausesMs) || 0} ms (at most ${Math.max(0, ...pausesMs)}); up to ${atRiskS} s at ` +
+      `risk; the nodes used ${Math.round((100 * (cpuS() - cpuBeforeS)) / seconds)} % of a core`,
+  )
+  return { value, atRiskS }
+}
+
+async function measure(kind: string) {
+  await using cluster = await LocalCluster.start(3)
+  const node = cluster.node(0)
+  using user = new Workspace(node)
+  const subject = await (kind === 'sqlite' ? deploySqlite : deployPgbench)(node, user)
+  await node.api('POST', `${route}/move`, { node: 3 })
+  const acknowledged: Acknowledged = []
+  const steady = () => writeSteadily(subject, acknowledged)
+  const setInterval = (text: string) => user.ok(`fns update shop/db --snapshot-every=${text}`)
+
+  await setInterval('1m')
+  const rareP99 = await observe(cluster, `${kind}, 1m, p99 in ms`, steady)
+  const rarePeak = await observe(cluster, `${kind}, 1m, writes a second`, subject.peakRate)
+  await setInterval('')
+  const peak = await observe(cluster, `${kind}, default, writes a second`, subject.peakRate)
+  const p99 = await observe(cluster, `${kind}, default, p99 in ms`, steady)
+  // The loss depends on the moment, so the writes go on until the home is killed.
+  for (const endMs = Date.now() + 3000 * Math.random(); Date.now() < endMs; await Bun.sleep(20)) {
+    await subject.write(acknowledged.length + 1)
+    acknowledged.push(Date.now())
+  }
+  const killedMs = Date.now()
+  await cluster.node(2).stop('SIGKILL')
+  await until(() => user.ok('volumes move shop/db 2 --force --yes').catch(() => undefined))
+  const lastId = await until(() => subject.lastId().catch(() => undefined), 'it is back', 300_000)
+  return {
+    kind,
+    lostS: (killedMs - (acknowledged[lastId] ?? killedMs)) / 1000,
+    atRiskS: p99.atRiskS,
+    peakAtRiskS: peak.atRiskS,
+    p99Ratio: p99.value / rareP99.value,
+    peakRatio: peak.value / rarePeak.value,
+  }
+}
+
+const results: Awaited<ReturnType<typeof measure>>[] = []
+for (const kind of values.kinds.split(',')) results.push(await measure(kind))
+
+table([
+  ['', 'lost, s', 'most at risk, s', 'the same at the peak rate', 'p99 ÷ 1m', 'peak rate ÷ 1m'],
+  ...results.map(one => Object.values(one)),
+])
+printFigures(
+  results.flatMap(({ kind, lostS, atRiskS, p99Ratio, peakRatio }): Figure[] => [
+    { name: `${kind}: lost`, value: lostS, unit: 's', targetMax: 5 },
+    { name: `${kind}: most at risk`, value: atRiskS, unit: 's', targetMax: 5 },
+    { name: `${kind}: p99 of writes`, value: p99Ratio, unit: '×', targetMax: 2 },
+    { name: `${kind}: peak rate of writes`, value: peakRatio, unit: '×', targetMin: 0.85 },
+  ]),
+)
+// The connection to PostgreSQL would keep this process alive.
+process.exit()
