@@ -2,7 +2,7 @@
 
 const scale =
   'for workers: fnd fns scale <app>/<service> worker=3; ' +
-  'for web instances on each node: fnd fns update <app>/<service> --min-instances 2'
+  'for web instances: fnd fns update <app>/<service> --instances 2'
 const domains =
   'fnd apps show <app> lists the domains; to change them, name all under host in app.yaml, or each with --host in a deploy'
 const databases =

@@ -90,7 +90,8 @@ export function judge(
       warnings.add(`cannot tell whether ${serviceName(one)} runs: ${one.reason}`)
     } else if (isTrouble(one) || state === 'starting') {
       // A worker that waits for memory starts by itself when there is some.
-      if (expectation === 'running' && state !== 'waiting' && !isCovered(one, services))
+      const isWaitingWorker = state === 'waiting' && one.type !== 'web'
+      if (expectation === 'running' && !isWaitingWorker && !isCovered(one, services))
         failures.push(one)
       else warnings.add([serviceText(one), hint].filter(Boolean).join('; '))
     }

@@ -63,6 +63,8 @@ export interface FnSpec extends Separation {
   readonly mayOverbook?: boolean
   readonly instancesMin: number
   readonly instancesMax: number
+  /** `instancesMax` is the total in the cluster, of which each node keeps its share. */
+  readonly isSpread?: boolean
   /** Set for the instances of `isolated.ts`. */
   readonly isIsolated?: boolean
   /** `none` cuts the instance off from every network, loopback included. */
@@ -272,6 +274,8 @@ export interface Instance {
   responds?(withinMs: number): Promise<boolean>
   /** Returns the status of that check, or undefined without a response in time. Never rejects. */
   sendCheck?(withinMs: number): Promise<number | undefined>
+  /** Whether a web server responds to any request, whatever its health is. Never rejects. */
+  stillServes?(): Promise<boolean>
   /** For a service in a container: the beginning and the end of what it has printed. */
   output?(): string
   /** Settles when every process of the instance is gone. Never rejects. */

@@ -30,6 +30,8 @@ export interface InstanceSize
   extends Pick<FnSpec, 'memoryMb' | 'concurrency' | 'nodeRange' | 'architecture' | 'staticSite'> {
   /** For a service: what an instance counts against the node now, in place of `memoryMb`. */
   readonly needMb?: () => number
+  /** The total in the cluster, if the instances are spread over the nodes. */
+  readonly spreadCount?: number
 }
 
 export interface CodeSource {
@@ -108,6 +110,7 @@ export class Invocations {
       ...(spec.isService && { needMb: () => this.#deps.pool.needMbOf(spec) }),
       ...(nodeRange !== undefined && { nodeRange }),
       ...(architecture !== undefined && { architecture }),
+      ...(spec.isSpread && { spreadCount: spec.instancesMax }),
       ...(staticSite && { staticSite }),
     }
   }

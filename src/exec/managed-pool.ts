@@ -9,6 +9,7 @@ import { systemClock } from '../base/time/clock.ts'
 import { withTimeout } from '../base/time/wait.ts'
 import type { ActiveCall } from './calls/active-call.ts'
 import type { FnSpec, Instance, TcpPorts } from './driver.ts'
+import { lastPassMsOf } from './instances/check-owner.ts'
 import { InstanceLifecycle, type LifecycleOptions, unitOf } from './instances/lifecycle.ts'
 import { loadByRoute } from './instances/load-by-route.ts'
 import { lastGraceMsMax, shortGraceMs } from './instances/stops.ts'
@@ -19,6 +20,7 @@ import type { FnLoad } from './pool/fleet.ts'
 import type { Holding, Keep } from './pool/holding.ts'
 import type { PoolLoad } from './pool/inventory.ts'
 import type { Effect, Pool, PoolLimits } from './pool/pool.ts'
+import type { CheckKind } from './readiness/liveness.ts'
 
 export interface ManagedPoolOptions extends LifecycleOptions {
   readonly pool: PoolLimits
@@ -59,6 +61,7 @@ export class ManagedPool {
       changePool: (change, spec) => this.changePool(change, spec),
       hasCallWaiting: (key, sinceMs) => runner.hasCallWaiting(key, sinceMs),
       calls: () => runner.calls(),
+      specOf: key => this.specs.get(key),
       repairAfter: (cause, unit) => runner.repairAfter(cause, unit),
     })
     this.memory = new NodeMemory({
@@ -143,6 +146,16 @@ export class ManagedPool {
 
   instancesOf(key: string): ReturnType<InstanceLifecycle['instancesOf']> {
     return this.lifecycle.instancesOf(key)
+  }
+
+  /** When an instance that takes the calls of this route last passed; see `lastPassMsOf`. */
+  lastPassMsOf(routeId: string, kind: CheckKind): number {
+    const serving = this.lifecycle.running.values().filter(({ spec: { key } }) => {
+      const spec = this.specs.get(key)
+      if (spec === undefined || spec.isStandby || spec.isIsolated) return false
+      return (spec.routeId ?? spec.fnId) === routeId && !this.retired.has(key)
+    })
+    return lastPassMsOf(serving, kind)
   }
 
   /** Restarts the idle timeout of the instance with this name, if there is one. */

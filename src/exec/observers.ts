@@ -99,6 +99,8 @@ export type InstanceEvent = {
   | { readonly kind: 'start-failed'; readonly error: FndError; readonly isCancelled?: boolean }
   /** See `CheckOwner.reportOutage`. */
   | { readonly kind: 'outage'; readonly reason: string | undefined }
+  /** See `CheckOwner.keepServing`. */
+  | { readonly kind: 'unhealthy'; readonly reason: string | undefined }
   | { readonly kind: 'paused' }
   | { readonly kind: 'pause-failed'; readonly error: FndError }
   | { readonly kind: 'resumed' }

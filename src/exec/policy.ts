@@ -96,6 +96,17 @@ const table = {
   service: { disposable: rowOf(true, false), stateful: rowOf(true, true) },
 } as const
 
+/** The fields of a spec that may forbid a second instance. */
+export interface OverlapSubject {
+  readonly volume?: object | undefined
+  readonly service?: { readonly updateOrder?: string } | undefined
+}
+
+/** Whether a new instance may start while one that fails its health check still serves. */
+export function mayRunTwice({ volume, service }: OverlapSubject): boolean {
+  return volume === undefined && service?.updateOrder !== 'stop-first'
+}
+
 export function policyOf({ isService, holdsState }: PolicySubject, purpose: Purpose): Policy {
   const rows = isService ? table.service : table.function
   return (holdsState ? rows.stateful : rows.disposable)[purpose]

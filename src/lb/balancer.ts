@@ -6,7 +6,8 @@
  * `PlacedCall`, which is offered to the node that `placement.ts` chooses, and to the next if that
  * one refuses. While it waits, `tick` may move it to a better node. Once it has started it is never
  * sent again, and a forwarded call is never forwarded further. Calls of a function with a volume or
- * a private port go only to the one node that runs it.
+ * a private port go only to the one node that runs it, and those of a service with a fixed number
+ * of instances only to the nodes that have them.
  */
 
 import { FndError } from '../base/errors.ts'
@@ -26,6 +27,7 @@ import { emptyLoad, isEmptyLoad, isQuick, lacksRoom } from './load-report.ts'
 import { type ForwardedRequest, PlacedCall, type Placer } from './placed-call.ts'
 import { PlacementStats } from './placement-stats.ts'
 import { ServedCall, type ServedRequest } from './served-call.ts'
+import { hostsInstance, planSpread, type SpreadPlan } from './spread.ts'
 
 /** Runs functions on this node. */
 export interface LocalExecutor {
@@ -120,7 +122,8 @@ export class Balancer implements Placer {
     if (this.isAlone) return local.call(route, request)
     const load = local.loadOf(route)
     const isWarm = load !== undefined && load.free > 0 && !this.isDraining
-    if (isWarm && !request.pin?.node && (!this.isCrowded || isQuick(load))) {
+    const isSpread = load?.ready !== undefined
+    if (isWarm && !isSpread && !request.pin?.node && (!this.isCrowded || isQuick(load))) {
       this.stats.direct += 1
       return local.call(route, request)
     }
@@ -144,6 +147,8 @@ export class Balancer implements Placer {
     const home = this.#homeOf(route)
     if (home !== undefined) return this.#decideHome(home, avoid)?.to
     if (this.isAlone) return this.#decideLocal(avoid)?.to
+    const spread = this.#decideSpread(route, avoid)
+    if (spread !== undefined) return spread === 'refused' ? undefined : spread.to
     if (hasPrivatePorts(route.fn)) return this.#decideSole(route, avoid)?.to
     const unfinished = this.#queuedLocally.get(route.fn.id) ?? 0
     const request = { ...this.#placementRequest(route, avoid), unfinished, waitedMs }
@@ -177,7 +182,7 @@ export class Balancer implements Placer {
     // A drained node serves a volume until it has moved.
     if (this.isDraining && this.#homeOf(route) !== this.selfId)
       return request.fail(new FndError('shutting-down'), false)
-    if (head.hasOtherRoom && this.#lacksRoom(route)) {
+    if ((head.hasOtherRoom && this.#lacksRoom(route)) || this.#runsOnlyElsewhere(route)) {
       return request.fail(new FndError('call-moved'), false)
     }
     this.stats.served += 1
@@ -211,11 +216,18 @@ export class Balancer implements Placer {
     }
   }
 
-  /** The node that runs a service with private ports; undefined while there is none. */
+  /** Undefined unless the instances of the service are spread over the nodes. */
+  spreadPlanOf(route: FnRoute): SpreadPlan | undefined {
+    const { spreadCount } = this.#sizeOf(route)
+    return spreadCount === undefined ? undefined : planSpread(this.explain(route).seen, spreadCount)
+  }
+
+  /** A node that runs a service with private ports; undefined while there is none. */
   soleNodeOf(route: FnRoute): number | undefined {
     const home = this.#homeOf(route)
     if (home !== undefined) return this.#decideHome(home, [])?.to
-    return soleKeeperOf(this.explain(route).seen)?.node
+    const spread = this.#decideSpread(route, [])
+    return typeof spread === 'object' ? spread.to : soleKeeperOf(this.explain(route).seen)?.node
   }
 
   /** Whether any node has instances of the function, as far as this one knows. */
@@ -229,6 +241,7 @@ export class Balancer implements Placer {
     const { loads, routeOf, selfId } = this.#deps
     const route = routeOf(fnId)
     if (route === undefined || this.#homeOf(route) !== undefined) return undefined
+    if (this.#sizeOf(route).spreadCount !== undefined) return undefined
     const request = { own: undefined, tried: [selfId], random: 0, nowMs: this.nowMs() }
     return loads.place(this.#sizeOf(route), request)?.to
   }
@@ -277,6 +290,7 @@ export class Balancer implements Placer {
       call.hasMoved,
     )
     if (better === undefined || better.to === call.at) return
+    if (fn.spreadCount !== undefined && better.why !== 'warm') return
     this.stats.moved += 1
     call.recall(better)
   }
@@ -324,16 +338,40 @@ export class Balancer implements Placer {
       const decision = this.#decideHome(home, tried) ?? volumes?.failureOf(route)
       return decision ?? (this.#placed.size > heldMax ? new FndError('volume-busy') : undefined)
     }
-    if (hasPrivatePorts(route.fn)) return this.#decideSoleCall(call)
-    if (pin?.node && !tried.includes(pin.node) && this.#isReachable(pin.node)) {
+    const fn = this.#sizeOf(route)
+    if (hasPrivatePorts(route.fn) && (route.id || !fn.spreadCount))
+      return this.#decideSoleCall(call)
+    if (pin?.node && !tried.includes(pin.node) && this.#takesPinned(pin.node, route)) {
       return { to: pin.node, why: 'affinity' }
     }
-    const fn = this.#sizeOf(route)
+    const spread = this.#decideSpread(route, tried)
+    if (spread !== undefined) {
+      call.hasOtherRoom = false
+      return spread === 'refused' ? undefined : spread
+    }
     const request = this.#placementRequest(route, tried)
     const decision = loads.place(fn, request)
     call.hasOtherRoom = decision !== undefined && loads.hasOtherRoom(fn, decision, request)
     if (decision?.prewarm !== undefined) void this.#prewarm(decision.prewarm, fn.id)
     return decision ?? this.#decideLocal(tried) ?? this.#lastResort(fn, call)
+  }
+
+  #decideSpread(route: FnRoute, tried: readonly number[]): Decision | 'refused' | undefined {
+    const fn = this.#sizeOf(route)
+    if (fn.spreadCount === undefined) return undefined
+    return this.#deps.loads.placeSpread(fn, this.#placementRequest(route, tried))
+  }
+
+  #takesPinned(node: number, route: FnRoute): boolean {
+    if (!this.#isReachable(node)) return false
+    return node !== this.selfId || !this.#runsOnlyElsewhere(route)
+  }
+
+  /** Whether a call on this node would start an instance beyond the service's fixed number. */
+  #runsOnlyElsewhere(route: FnRoute): boolean {
+    if (this.#sizeOf(route).spreadCount === undefined) return false
+    if (!isEmptyLoad(this.#deps.local.loadOf(route) ?? emptyLoad)) return false
+    return this.explain(route).seen.some(hostsInstance)
   }
 
   #decideHome(home: number, tried: readonly number[]): Decision | undefined {

@@ -13,6 +13,11 @@ export interface NodeCandidate {
   readonly running: number
   readonly paused: number
   readonly hasInstances: boolean
+  /** The ready instances, which are known only for a service that is spread over the nodes. */
+  readonly ready: number
+  readonly starting: number
+  /** The node is about to stop or drain, and takes calls until others have taken over. */
+  readonly isLeaving: boolean
   /** How long a further call would wait for a slot of those instances. */
   readonly waitMs: number
   /** Running the function's calls costs less than forwarding them. */

@@ -25,6 +25,7 @@ import {
   standingOf,
 } from './placement.ts'
 import { distanceOf, hashOf } from './rendezvous.ts'
+import { chooseInstanceNode } from './spread.ts'
 
 export interface FnFootprint {
   /** The function is a static site, and this node has its files. */
@@ -38,6 +39,8 @@ export interface FnFootprint {
   readonly needMb?: () => number
   /** Calls that one instance takes at a time. */
   readonly concurrency: number
+  /** The total in the cluster, if the instances are spread over the nodes. */
+  readonly spreadCount?: number
   /** Present if it needs the host's Node or a Docker daemon: whether a node has what it needs. */
   readonly fitsNode?: ((node: NodeAbilities | undefined) => boolean) | undefined
 }
@@ -208,6 +211,12 @@ export class ClusterLoad {
     return decisionOf(choice)
   }
 
+  /** Places a call of a service that is spread over the nodes; see `chooseInstanceNode`. */
+  placeSpread(fn: FnFootprint, request: PlacementRequest): Decision | 'refused' | undefined {
+    const choice = chooseInstanceNode(this.#candidatesFor(fn, request), request.random)
+    return choice === 'refused' ? choice : decisionOf(choice)
+  }
+
   /** Finds a better node for a call that waits at `at`; undefined if it should keep waiting. */
   findBetterNode(
     fn: FnFootprint,
@@ -283,6 +292,9 @@ export class ClusterLoad {
     into.isAtLimit = load?.isAtLimit === true
     into.paused = load?.paused ?? 0
     into.hasInstances = load !== undefined && load.free + load.running + load.starting > 0
+    into.ready = load?.ready ?? 0
+    into.starting = load?.starting ?? 0
+    into.isLeaving = (isLocal ? this.#own : node.load)?.isLeaving === true
     into.waitMs = load === undefined ? 0 : waitMsBehind(waiting, load)
     into.isQuick = load !== undefined && isQuick(load)
     into.busy = node.load?.busy ?? 0
@@ -384,6 +396,9 @@ function emptyCandidate(node: NodeView): Mutable<NodeCandidate> {
     running: 0,
     paused: 0,
     hasInstances: false,
+    ready: 0,
+    starting: 0,
+    isLeaving: false,
     waitMs: 0,
     isQuick: false,
     busy: 0,

@@ -24,6 +24,11 @@ export class Draining {
     this.#deps = deps
   }
 
+  /** True from the beginning of the hand-off. */
+  get isLeaving(): boolean {
+    return this.#draining !== undefined
+  }
+
   /** Follows the `draining` state of this node's row. */
   setRequested(isRequested: boolean): void {
     if (isRequested) void this.#drain()

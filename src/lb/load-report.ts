@@ -19,6 +19,8 @@ export interface NodeLoad {
   readonly needsMb?: Readonly<Record<string, number>>
   /** The node is stopping or drained, and has handed its warm functions off. */
   readonly isDraining?: boolean
+  /** Set from the beginning of that hand-off. */
+  readonly isLeaving?: boolean
   /** The version of the host's Node, if it has one. */
   readonly nodeVersion?: string | undefined
   /** The architecture of its Docker daemon, or `noDaemon`. */
@@ -26,7 +28,7 @@ export interface NodeLoad {
 }
 
 /** What decides whether a node may run a function at all. */
-export type NodeAbilities = Pick<NodeLoad, 'isDraining' | 'nodeVersion' | 'daemon'>
+export type NodeAbilities = Pick<NodeLoad, 'isDraining' | 'isLeaving' | 'nodeVersion' | 'daemon'>
 
 /** A node's full load, or the changes since its last report. */
 export interface LoadReport {
@@ -77,7 +79,7 @@ function isAmounts(value: unknown): boolean {
 }
 
 function isFnLoad(value: unknown): boolean {
-  return hasCounts(value, fnFields)
+  return hasCounts(value, fnFields) && Number.isFinite(Object(value).ready ?? 0)
 }
 
 function hasCounts(value: unknown, names: readonly string[]): boolean {

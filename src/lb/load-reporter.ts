@@ -59,6 +59,8 @@ export class LoadReporter {
 
 function isSignificant(reported: FnLoad, now: FnLoad): boolean {
   return (
+    reported.ready !== now.ready ||
+    (now.ready !== undefined && reported.starting !== now.starting) ||
     differs(reported.free, now.free) ||
     differs(Math.max(1, reported.running), Math.max(1, now.running)) ||
     differs(reported.waiting, now.waiting) ||
@@ -83,7 +85,7 @@ function isNodeChangeSignificant(reported: NodeLoad | undefined, now: NodeLoad):
   if (reported === undefined || reported.memoryMbMax !== now.memoryMbMax) return true
   if (reported.isDraining !== now.isDraining || reported.nodeVersion !== now.nodeVersion)
     return true
-  if (reported.daemon !== now.daemon) return true
+  if (reported.daemon !== now.daemon || reported.isLeaving !== now.isLeaving) return true
   if (JSON.stringify(reported.quotaRoomMb) !== JSON.stringify(now.quotaRoomMb)) return true
   if (JSON.stringify(reported.needsMb) !== JSON.stringify(now.needsMb)) return true
   const memoryStepMb = memoryStepShare * now.memoryMbMax

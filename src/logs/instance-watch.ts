@@ -66,6 +66,10 @@ export class InstanceWatch implements InstanceObserver {
         if (event.reason === undefined) this.#log.info(about, 'instance responds again')
         else this.#log.warn({ ...about, reason: event.reason }, 'instance does not respond')
         return
+      case 'unhealthy':
+        if (event.reason === undefined) this.#log.info(about, 'instance is healthy again')
+        else this.#log.warn({ ...about, reason: event.reason }, 'instance is unhealthy')
+        return
       case 'paused':
       case 'resumed':
         this.#log.debug(about, `instance ${event.kind}`)

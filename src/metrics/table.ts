@@ -400,7 +400,7 @@ const node = {
   },
   fnd_service_down: {
     type: 'gauge',
-    help: '1 while a service or worker type is down, crashing or waiting for memory',
+    help: '1 while a service or worker type is down, crashing, unhealthy or waiting for memory',
     labels: ['app', 'fn', 'type'],
     note: 'Otherwise it is 0. Every node reports the [states](../topics/services.md#states) of the whole cluster.',
   },

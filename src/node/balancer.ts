@@ -25,7 +25,8 @@ import { handOff, type PrewarmTarget } from '../lb/hand-off.ts'
 import { LoadExchange, loadExchangeRestMs, loadExchangeTickMs } from '../lb/load-exchange.ts'
 import type { NodeAbilities } from '../lb/load-report.ts'
 import { PlacedCall } from '../lb/placed-call.ts'
-import { prewarm } from '../lb/prewarm.ts'
+import { prewarm, waitForSuccessors } from '../lb/prewarm.ts'
+import type { SpreadPlan } from '../lb/spread.ts'
 import { fitsImage } from '../model/images/stored-image.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { Placement } from '../tracing/traced-call.ts'
@@ -86,6 +87,9 @@ export function openBalancer(
     get isDraining() {
       return balancer.isDraining
     },
+    get isLeaving() {
+      return draining.isLeaving
+    },
     get nodeVersion() {
       return deps.hostNode?.version
     },
@@ -123,6 +127,7 @@ export function openBalancer(
       ...runner.pool.load(),
       busy: cores.busy,
       isDraining: abilities.isDraining === true,
+      isLeaving: abilities.isLeaving === true,
       nodeVersion: balancer.isAlone ? undefined : abilities.nodeVersion,
       daemon: abilities.daemon,
     }),
@@ -155,14 +160,22 @@ export function openBalancer(
       }),
     },
   })
-  const draining = new Draining({
+  const spreadPlans = (): SpreadPlan[] =>
+    [...runner.pool.load().fns].flatMap(([id, { ready }]) => {
+      const route = ready === undefined ? undefined : store.versions.byId(id)
+      return (route && balancer.spreadPlanOf(route)) ?? []
+    })
+  const draining: Draining = new Draining({
     balancer,
-    handOff: () =>
-      handOff({
+    async handOff() {
+      reportTimer.wake()
+      const handedOff = handOff({
         fns: () => runner.pool.load().fns,
         failoverNodeFor: fnId => balancer.failoverNodeFor(fnId),
         prewarm: prewarmOn,
-      }),
+      })
+      await Promise.all([handedOff, spreadPlans().length > 0 && waitForSuccessors(spreadPlans)])
+    },
     onDrained: isStopping => {
       exchange.tick()
       // When the node stops, the drain timeout limits downloads instead.

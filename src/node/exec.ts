@@ -58,6 +58,7 @@ import { ServiceOrder } from '../rollout/order.ts'
 import { Predecessors } from '../rollout/predecessors.ts'
 import { type ListStarts, shareStarts } from '../rollout/waiting-starts.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import { sharePassedChecks } from '../uptime/passed-checks.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { NodeLifecycle } from './lifecycle.ts'
@@ -230,6 +231,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
     starter,
     order: () => order,
     waitForPredecessors: (spec, signal) => predecessors.waitFor(spec, signal),
+    lastPassOfServiceMs: sharePassedChecks(cluster, () => runner.pool),
     finishRequests: (...stop) => deps.ports.finishRequests(...stop),
     staysRunning: spec => staysRunning(spec, 'instance'),
     pool: {

@@ -197,6 +197,7 @@ function keptInstancesOf({ exec, balancing }: RolloutsDeps): KeptInstances {
       return spec && exec.volumes.admits(spec) ? spec : undefined
     },
     nodesOf: route => balancing.balancer.explain(route).seen,
+    spreadPlanOf: route => balancing.balancer.spreadPlanOf(route),
     stopInstances: route => invocations.stopAllVersionsOf(route.fn.id),
     nowMs: () => performance.now(),
   })

@@ -130,6 +130,7 @@ export class SurvivorAdoption implements Disposable {
       return home === 0 || home === cluster.nodeId ? undefined : 'its volume has moved'
     const isReplaced =
       !isWorker &&
+      !spec.isSpread &&
       hasPrivatePorts(route.fn) &&
       balancer.explain(route).seen.some(one => !one.isLocal && runsInstances(one))
     return isReplaced ? 'another node has taken over its service' : undefined

@@ -24,7 +24,7 @@ function mayRepair(step: Command): boolean {
 }
 
 /** Settings that start or stop processes without replacing any. */
-const countSettings = [stoppedSetting, 'fnd.io/processes', 'fnd.io/always-on']
+const countSettings = [stoppedSetting, 'fnd.io/processes', 'fnd.io/always-on', 'fnd.io/instances']
 
 /** Whether the function's state is the command's result, even if it replaces no instance. */
 export function awaitsState({ before, steps }: FnChange): boolean {

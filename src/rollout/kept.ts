@@ -1,4 +1,7 @@
-/** The instances that run without calls: `min-instances` on every node, `always-on` on one. */
+/**
+ * The instances that run without calls: `min-instances` on every node, `always-on` on one, and
+ * `instances` spread over all.
+ */
 
 import { contain, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
@@ -6,9 +9,11 @@ import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { Specs } from '../exec/specs/specs.ts'
 import type { NodeCandidate } from '../lb/candidate.ts'
 import { keeperOf, runsInstances, soleKeeperOf, takesCalls } from '../lb/keeper.ts'
+import type { SpreadPlan } from '../lb/spread.ts'
 import { runsOnce } from '../model/images/service.ts'
 import { hasPrivatePorts, instanceCountOf } from '../model/network/private-ports.ts'
 import { isFinished } from '../model/services/finished.ts'
+import { spreadCountOf } from '../model/services/instance-count.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { fnSettings } from '../model/settings/settings.ts'
 import { hasVolume } from '../model/volumes/volume-settings.ts'
@@ -22,6 +27,8 @@ export interface KeptDeps {
   readonly specOf: (route: FnRoute) => FnSpec | undefined
   /** All nodes, in the function's order of preference. */
   readonly nodesOf: (route: FnRoute) => readonly NodeCandidate[]
+  /** Undefined unless the instances of the service are spread over the nodes. */
+  readonly spreadPlanOf: (route: FnRoute) => SpreadPlan | undefined
   /** Stops the instances of all its versions on this node, each when its calls have ended. */
   readonly stopInstances: (route: FnRoute) => void
   readonly nowMs: () => number
@@ -37,11 +44,14 @@ interface Kept {
   isKeeper: boolean
   /** No node had an instance at the last look. */
   wasMissing: boolean
+  /** For a service that is spread: this node's share, and what the last look has found for it. */
+  spread?: { readonly share: number; readonly planned: number }
 }
 
 export function isKeptWarm({ annotations }: FnRoute['fn']): boolean {
   if (isStopped({ annotations }) || runsOnce({ annotations })) return false
   if (hasPrivatePorts({ annotations })) return !isFinished({ annotations })
+  if (spreadCountOf({ annotations }) !== undefined) return true
   // Few functions have these, and reading the settings of many is slow.
   if (!('fnd.io/always-on' in annotations || 'fnd.io/min-instances' in annotations)) return false
   const { isAlwaysOn = false, instancesMin = 0 } = fnSettings(annotations)
@@ -68,12 +78,15 @@ export class KeptInstances {
     this.#deps = deps
   }
 
-  /** Follows the route table, after the pool has. Returns whether the function is new here. */
+  /** Follows the route table, after the pool has. Returns whether `assign` must follow at once. */
   update(fnId: string, route: FnRoute | undefined): boolean {
     const known = this.#all.get(fnId)
     const isKept = route !== undefined && isKeptWarm(route.fn)
+    const isSpread = isKept && spreadCountOf(route.fn) !== undefined
     const isAlwaysOn =
-      isKept && (hasPrivatePorts(route.fn) || fnSettings(route.fn.annotations).isAlwaysOn === true)
+      isSpread ||
+      (isKept &&
+        (hasPrivatePorts(route.fn) || fnSettings(route.fn.annotations).isAlwaysOn === true))
     if (route && known?.isKeeper) this.#keep(route, isAlwaysOn)
     this.#all.delete(fnId)
     if (!isKept) return false
@@ -85,7 +98,7 @@ export class KeptInstances {
       isKeeper,
       wasMissing: known === undefined,
     })
-    return known === undefined
+    return known === undefined || isSpread
   }
 
   /** Takes on the always-on functions that are assigned to this node, and gives up the others. */
@@ -98,10 +111,27 @@ export class KeptInstances {
 
   /** Like `assign`, if no instance or node has changed since. */
   assignMissing(): void {
-    for (const [fnId, { wasMissing }] of this.#all) if (wasMissing) this.assign(fnId)
+    for (const [fnId, { wasMissing, spread }] of this.#all)
+      if (wasMissing || spread) this.assign(fnId)
   }
 
   #assign(kept: Kept): void {
+    const plan = this.#deps.spreadPlanOf(kept.route)
+    if (plan === undefined) this.#assignOne(kept)
+    else this.#assignShare(kept, plan.own)
+  }
+
+  /** Load reports lag, so a share changes only at the second look, or with the service. */
+  #assignShare(kept: Kept, planned: number): void {
+    const before = kept.spread ?? { share: planned, planned }
+    const share = planned === before.planned ? planned : before.share
+    kept.spread = { share, planned }
+    kept.isKeeper = share > 0
+    const spec = this.#deps.specOf(kept.route)
+    if (spec !== undefined) this.#deps.pool.keep(spec.key, { share, keepsOne: kept.isKeeper })
+  }
+
+  #assignOne(kept: Kept): void {
     const nodes = this.#deps.nodesOf(kept.route)
     const keeper = hasPrivatePorts(kept.route.fn) ? soleKeeperOf(nodes) : keeperOf(nodes)
     const isMissing = keeper === undefined || !runsInstances(keeper)
@@ -129,10 +159,11 @@ export class KeptInstances {
       .map(({ route }) => route)
   }
 
-  #isWarming({ route, changedMs, isKeeper }: Kept): boolean {
+  #isWarming({ route, changedMs, isKeeper, spread }: Kept): boolean {
     const { specOf, isLocal, pool, nowMs } = this.#deps
     const spec = specOf(route)
-    const wanted = Math.max(spec?.instancesMin ?? 0, isKeeper ? instanceCountOf(route.fn) : 0)
+    const count = spread?.share ?? (isKeeper ? instanceCountOf(route.fn) : 0)
+    const wanted = Math.max(spec?.instancesMin ?? 0, count)
     if (spec === undefined || wanted === 0) return false
     if (!isLocal(route)) return nowMs() - changedMs < fetchMsMax
     const { ready, starting, hasFailed } = pool.holdingOf(spec.key)
@@ -141,10 +172,11 @@ export class KeptInstances {
 
   /** The functions that lack some of their kept instances here, for want of memory or quota. */
   withoutRoom(): FnRoute[] {
-    const { specOf, pool } = this.#deps
-    return [...this.#all.values()].flatMap(({ route, isKeeper }) => {
+    const { specOf, isLocal, pool } = this.#deps
+    return [...this.#all.values()].flatMap(({ route, isKeeper, spread }) => {
       const spec = specOf(route)
-      if (spec === undefined || route.rollout !== undefined) return []
+      // The state of a spread service says what it lacks. Missing code is no lack of memory.
+      if (spec === undefined || route.rollout !== undefined || spread || !isLocal(route)) return []
       const { ready, starting, roomMb } = pool.holdingOf(spec.key)
       // Without any instance, the state of the service says so.
       const count = isKeeper && ready > 0 ? instanceCountOf(route.fn) : 0

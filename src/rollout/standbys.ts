@@ -8,6 +8,7 @@ import type { Holding } from '../exec/pool/holding.ts'
 import {
   hasReplacedOn,
   type Rollout,
+  type RolloutStep,
   stopsFirst,
   withoutRollout,
 } from '../model/deploys/rollout.ts'
@@ -200,8 +201,7 @@ export class Standbys {
         reason: refusal.message,
       }
     if (this.#mustStopFirst(route, spec, before)) return { state: 'blocked', old, stopsFirst: true }
-    standby.wanted ||= Math.min(instancesWanted(before, spec.instancesMin, step), spec.instancesMax)
-    if (standby.wanted > 0 && spec.service?.opensAnyPort) standby.wanted = spec.instancesMax
+    standby.wanted ||= countToStart(spec, before, step)
     const { wanted } = standby
     const mustWait = step !== 'replace' && !this.#holdsMemory(standby) && this.#isReplacing()
     if (mustWait) return { state: 'starting', old }
@@ -234,6 +234,8 @@ export class Standbys {
     // A minimum that is not met would take the memory that another rollout frees for itself.
     if (key !== servingSpecOf(route).key) pool.define({ ...spec, instancesMin: 0 })
     if (count > 0) {
+      // The new version has no share yet, so only its floor allows it several instances.
+      if (spec.isSpread) pool.keep(key, { floor: count })
       pool.prewarm(key, count * spec.concurrency)
       const { ready, starting } = pool.holdingOf(key)
       pool.keep(key, { floor: Math.min(count, ready + starting) })
@@ -251,6 +253,12 @@ export class Standbys {
       pool.keep(key, { floor: 0 })
     }
   }
+}
+
+function countToStart(spec: FnSpec, old: Holding, step: RolloutStep | undefined): number {
+  const least = spec.isSpread ? old.ready : spec.instancesMin
+  const count = Math.min(instancesWanted(old, least, step), spec.instancesMax)
+  return count > 0 && spec.service?.opensAnyPort && !spec.isSpread ? spec.instancesMax : count
 }
 
 function failureOf({ failure, detail = '', message }: FndError): Partial<StandbyReport> {

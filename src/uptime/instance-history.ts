@@ -17,6 +17,7 @@ interface Instance {
   phase: 'starting' | 'ready' | 'stopping'
   sinceMs: number
   outage?: Series | undefined
+  failedCheck?: Series | undefined
 }
 
 interface Version {
@@ -52,14 +53,16 @@ export class InstanceHistory {
     const version = this.#versionOf(instance.key)
     if (kind === 'ready') {
       Object.assign(instance, { phase: 'ready', sinceMs: nowMs })
-      version.failedStarts = undefined
-      this.#failedStarts = undefined
       version.wasTooLarge = false
-      this.hasFailed = false
+      this.#forgetFailedStarts(version)
     } else if (kind === 'start-failed' && event.error.code !== 'volume-busy') {
       this.#recordFailedStart(version, event.error, nowMs)
     } else if (kind === 'outage') {
       instance.outage = event.reason ? extend(undefined, event.reason, nowMs) : undefined
+    } else if (kind === 'unhealthy') {
+      instance.failedCheck = event.reason ? extend(undefined, event.reason, nowMs) : undefined
+      // The instances that were to replace this one have failed for a cause that is now gone.
+      if (!event.reason) this.#forgetFailedStarts(version)
     } else if (kind === 'stopping') {
       if (instance.phase === 'ready') this.#endedMs = nowMs
       version.crashes.recordStop(nowMs - instance.sinceMs)
@@ -86,6 +89,12 @@ export class InstanceHistory {
     const last = this.#lastExit
     const lastExit = last && { reason: last.reason, ageMs: nowMs - last.atMs }
     return { restarts: this.#restarts, lastExit }
+  }
+
+  #forgetFailedStarts(version: Version): void {
+    version.failedStarts = undefined
+    this.#failedStarts = undefined
+    this.hasFailed = false
   }
 
   #countRestart(reason: string, atMs: number): void {
@@ -123,6 +132,9 @@ export class InstanceHistory {
     return {
       upMs,
       outages: own.flatMap(one => (one.phase === 'ready' && withAges(one.outage, nowMs)) || []),
+      unhealthy: own.flatMap(
+        one => (one.phase === 'ready' && withAges(one.failedCheck, nowMs)) || [],
+      ),
       startingMs: agesIn('starting')[0],
       alive: this.#instances.size,
       endedAgeMs: this.#endedMs === undefined ? undefined : nowMs - this.#endedMs,

@@ -24,6 +24,8 @@ const isInstanceReport = is.object({
   upMs: is.array(is.number),
   /** One for each ready instance that does not respond, and is left running. */
   outages: is.optional(is.array(isFailures)),
+  /** One for each ready instance that fails its health check, and keeps serving. */
+  unhealthy: is.optional(is.array(isFailures)),
   startingMs: is.optional(is.number),
   /** The instances of any version that have not exited. */
   alive: is.count,

@@ -139,7 +139,8 @@ export class ServiceStates {
       atMs === undefined ? undefined : cluster.clock.nowMs() - atMs,
     )
     const counts = [...processes.countsOf(fn.id)]
-    if (exec.specs.takesRequests(route)) counts.unshift(['web', isKeptWarm(fn) ? 1 : 0])
+    const webCount = exec.specs.spreadCountOf(route) ?? (isKeptWarm(fn) ? 1 : 0)
+    if (exec.specs.takesRequests(route)) counts.unshift(['web', webCount])
     return counts.map(([type, count]) => ({ path, type, count, stoppedAgeMs, finishedAgeMs }))
   }
 

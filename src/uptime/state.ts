@@ -67,6 +67,9 @@ const proofMsMax = 10_000
 /** By now, visitors who wait for a volume or a new instance have given up. */
 const visitorWaitMsMax = 30_000
 
+/** A failed start that is older than this has been given up, or has moved to another node. */
+const retriedWithinMs = 15_000
+
 const unknown: Verdict = {
   state: 'unknown',
   reason: 'a node did not report in time',
@@ -157,6 +160,9 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
   // A drained node does not restart the service, so it is no longer in a crash loop.
   if (obstacle === drainObstacle) return blockedBy(obstacle, endedAgeMs)
 
+  const unhealthy = merge(all.flatMap(one => one.unhealthy ?? []))
+  if (unhealthy?.count === upMs.length) return withoutHealthyInstance(path, unhealthy)
+
   const crashes = merge(all.map(one => one.crashes))
   if (crashes && crashes.count >= crashLoopFrom.web) {
     const reason = `it has exited ${crashes.count} times, last with ${crashes.reason}`
@@ -173,8 +179,15 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
     const ageMs = Math.max(...upMs)
     const crashedAfterMs = least(all.map(one => one.crashedAfterMs)) ?? Infinity
     const isUnproven = crashedAfterMs < proofMsMax && ageMs < crashedAfterMs + proofMarginMs
-    const rest = silent ? `, ${silent.count} without a response` : ''
-    return { state: 'up', reason: countOf(upMs.length, 'instance') + rest, ageMs, isUnproven }
+    const rest =
+      (silent ? `, ${silent.count} without a response` : '') +
+      (unhealthy ? `, ${unhealthy.count} unhealthy` : '')
+    const reason = runningText(all, count) + rest
+    const isShort = upMs.length < count && !isIncomplete
+    const shortage = isShort ? shortageOf(nodes, hint) : undefined
+    if (shortage !== undefined)
+      return { ...shortage, state: 'waiting', reason: `${reason}; ${shortage.reason}` }
+    return { state: 'up', reason, ageMs, isUnproven: isUnproven || isShort }
   }
 
   if (obstacle !== undefined) return blockedBy(obstacle, endedAgeMs)
@@ -184,6 +197,35 @@ function webState({ path, count }: Goal, { nodes, isIncomplete }: Facts): Verdic
   const outage = outageDuringStart(all, crashes)
   if (outage !== undefined) return { state: 'down', ...outage, hint, isUnproven: true }
   return { state: 'starting', reason: whyStarting(nodes, crashes), ageMs: startingMs }
+}
+
+function runningText(all: readonly InstanceReport[], wanted: number): string {
+  const counts = all.map(one => one.upMs.length).filter(count => count > 0)
+  if (wanted < 2) return countOf(sum(counts), 'instance')
+  return `${sum(counts)} of ${wanted} instances on ${countOf(counts.length, 'node')}`
+}
+
+/** Why a service has fewer instances than it should. Undefined while the others are starting. */
+function shortageOf(nodes: Facts['nodes'], logsHint: string): Omit<Verdict, 'state'> | undefined {
+  const failed = merge(nodes.map(one => one.instances.failedStarts))
+  const isStarting = nodes.some(one => one.instances.startingMs !== undefined)
+  if (failed && (isStarting || failed.lastAgeMs < retriedWithinMs)) {
+    const reason = `another does not start: ${failed.reason}`
+    return { reason, hint: logsHint, ageMs: failed.firstAgeMs }
+  }
+  const obstacle = isStarting ? undefined : obstacleOf(nodes)
+  return obstacle === undefined ? undefined : blockedBy(obstacle, undefined)
+}
+
+function withoutHealthyInstance(path: string, { count, reason, lastAgeMs }: Failures): Verdict {
+  const who = count === 1 ? 'its instance keeps' : `its ${count} instances keep`
+  const name = shellWord(path)
+  return {
+    state: 'unhealthy',
+    reason: `${reason}; ${who} serving`,
+    hint: `check what it depends on, such as its database; see fnd logs ${name}, or try: fnd restart ${name}`,
+    ageMs: lastAgeMs,
+  }
 }
 
 function blockedBy(obstacle: string, ageMs: number | undefined): Verdict {

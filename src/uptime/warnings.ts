@@ -52,6 +52,7 @@ function warningOf(one: WireService): Warning {
 }
 
 function codeOf({ type, state }: WireService): Warning['code'] {
+  if (type === 'web' && state === 'waiting') return 'instances-missing'
   if (type === 'web' || state === 'down') return 'service-down'
   return state === 'crashing' ? 'process-crashing' : 'process-unplaced'
 }

@@ -3,7 +3,7 @@ import { runInProcess } from './in-process.ts'
 
 const scale =
   'for workers: fnd fns scale <app>/<service> worker=3; ' +
-  'for web instances on each node: fnd fns update <app>/<service> --min-instances 2'
+  'for web instances: fnd fns update <app>/<service> --instances 2'
 
 test.each([
   [

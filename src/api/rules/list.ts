@@ -10,6 +10,7 @@ import { memoryLimit, replacedPort, restrictsContainer } from './containers.ts'
 import { databaseRestarts } from './database-restarts.ts'
 import { fetchPublishedBundles, keepsDroppedRulesClosed } from './dropped-rules.ts'
 import type { FileReview } from './files.ts'
+import { countsInstances } from './instance-count.ts'
 import {
   changedMounts,
   replacedVolumes,
@@ -48,6 +49,7 @@ const rules: readonly Rule[] = [
   uniqueAliases,
   declaredOrder,
   runsOneCommand,
+  countsInstances,
   hasStartCommand,
   publishableService,
   runsCommands,

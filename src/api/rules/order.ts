@@ -3,9 +3,9 @@
 import { FndError } from '../../base/errors.ts'
 import type { Fn } from '../../model/objects.ts'
 import {
+  cycleErrorOf,
   dependenciesOf,
   dependencyErrorOf,
-  findCycle,
   type OrderedFn,
   roleOf,
 } from '../../model/services/order.ts'
@@ -48,9 +48,8 @@ export function checkNames(fn: OrderedFn, all: readonly Fn[]): void {
 
 /** `all` has the functions of its app. Throws `FndError`. */
 export function checkNoCycle(fn: Fn, all: readonly Fn[]): void {
-  const cycle = findCycle(fn, all)
-  if (cycle !== undefined)
-    throw refusal(`depends_on has a cycle: ${cycle.join(' -> ')}; remove one of these dependencies`)
+  const error = cycleErrorOf(fn, all)
+  if (error !== undefined) throw refusal(error)
 }
 
 export const runsOneCommand: Rule = forWrittenFns(change =>

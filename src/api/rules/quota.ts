@@ -7,6 +7,7 @@ import {
   quotaMbOf,
 } from '../../model/memory-quota.ts'
 import type { App, Fn } from '../../model/objects.ts'
+import { spreadCountOf } from '../../model/services/instance-count.ts'
 import { processCountsOf } from '../../model/services/process-types.ts'
 import { fnSettings } from '../../model/settings/settings.ts'
 import type { AppState } from '../../store/state/transition.ts'
@@ -40,6 +41,7 @@ function tooSmall(app: App, { memoryMb, parts }: MemoryNeed): FndError {
 }
 
 function needOf(facts: Facts, { fns }: AppState): MemoryNeed {
+  const nodeCount = facts.state.nodes().filter(one => one.state === 'active').length
   const footprints = [...fns.values()].flatMap(({ fn, canaries }): Footprint[] => {
     const manifest = manifestOf(facts, fn)
     if (manifest?.kind === 'static' && canaries().length === 0) return []
@@ -48,12 +50,14 @@ function needOf(facts: Facts, { fns }: AppState): MemoryNeed {
     const own = {
       name: fn.name,
       memoryMb: fn.memoryMb,
-      instancesMin: fnSettings(fn.annotations).instancesMin ?? 0,
+      instancesMin:
+        Math.ceil((spreadCountOf(fn) ?? 0) / Math.max(1, nodeCount)) ||
+        (fnSettings(fn.annotations).instancesMin ?? 0),
       takesCalls: service === undefined || service.processes.web !== undefined,
       processes: [...counts].reduce((sum, count) => sum + count, 0),
     }
     const others = { ...own, name: `another version of ${fn.name}`, instancesMin: 0, processes: 0 }
     return [own, ...canaries().map(({ memoryMb }) => ({ ...others, memoryMb }))]
   })
-  return memoryNeedOf(footprints, facts.state.nodes().filter(one => one.state === 'active').length)
+  return memoryNeedOf(footprints, nodeCount)
 }

@@ -5,7 +5,12 @@ import type { WireRedisStatus, WireScale, WireStatus, WireVirtualIp } from '../.
 import { mebibytes } from '../apps/redis.ts'
 import type { FndClient } from '../client.ts'
 import { collectValues } from '../flags/options.ts'
-import { groupFields, serviceCountFields, troubleLines } from '../output/service-text.ts'
+import {
+  groupFields,
+  instanceFields,
+  serviceCountFields,
+  troubleLines,
+} from '../output/service-text.ts'
 import { formatFields } from '../output/table.ts'
 import { printable } from '../output/terminal-text.ts'
 import type { CliCommand } from '../session.ts'
@@ -98,6 +103,7 @@ function statusText(status: WireStatus, scale: WireScale | undefined, url: strin
   const lines = [
     ['cluster', `${cluster.health} (${cluster.id})`],
     ...serviceCountFields(services),
+    ...instanceFields(services),
     ...groupFields(services),
     ['leader', leader],
     ['quorum', `${cluster.voters_alive} of ${voters} alive, ${cluster.quorum} needed`],

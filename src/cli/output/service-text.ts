@@ -23,6 +23,13 @@ export function serviceCountFields(services: readonly WireService[]): Field[] {
   return counts.length === 0 ? [] : [['services', counts.join(', ')]]
 }
 
+/** The services that should run a fixed number of several instances. */
+export function instanceFields(services: readonly WireService[]): Field[] {
+  return services
+    .filter(({ type, wanted, state }) => type === 'web' && wanted > 1 && state === 'up')
+    .map(one => ['spread', printable(`${one.function}: ${one.reason}`)])
+}
+
 export function groupFields(services: readonly WireService[]): Field[] {
   return groupStatesOf(services).map(({ path, members, missing, primaries }) => {
     const parts = [

@@ -47,6 +47,7 @@ const tones: Readonly<Record<string, Tone>> = {
   crashing: 'bad',
   'service-down': 'bad',
   'service-crashing': 'bad',
+  'service-unhealthy': 'bad',
   'service-waiting': 'warn',
   'calls-failing': 'bad',
   'queue-behind': 'warn',

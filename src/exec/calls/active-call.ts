@@ -9,6 +9,7 @@ import { stopTimeoutMsOf } from '../../model/settings/settings.ts'
 import { ticketLine } from '../../runtime/tickets.ts'
 import type { FnSpec, Instance } from '../driver.ts'
 import type { InstanceId } from '../pool/pool.ts'
+import type { CheckKind } from '../readiness/liveness.ts'
 import { discardResponse, isEndlessStream, queryEnd, readToEnd } from './abandoned.ts'
 import { type CallOutcome, CallTimeline, type Phases } from './call.ts'
 import { ownStatusOf, reportedExceptionOf } from './call-error.ts'
@@ -102,6 +103,10 @@ export interface RunningInstance {
   readyMs: number
   /** When the instance last completed a response. */
   servedMs?: number
+  /** The start of the last health check of each kind; `-Infinity` if that check has failed. */
+  passedMs?: Partial<Record<CheckKind, number>>
+  /** The reasons of the health checks that the instance fails, while it keeps serving. */
+  failedChecks?: Partial<Record<CheckKind, string | undefined>>
   /** The instance takes no more calls, and is stopped after its last one. */
   isUnfit: boolean
   isStopping: boolean

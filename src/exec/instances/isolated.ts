@@ -23,7 +23,7 @@ export class IsolatedSpecs {
   /** Defines the isolated variant of a spec. It lasts while it has calls. */
   define(shared: FnSpec): FnSpec {
     const key = isolatedKey(shared.key)
-    const single = { concurrency: 1, mayOverbook: false, instancesMin: 0 }
+    const single = { concurrency: 1, mayOverbook: false, instancesMin: 0, isSpread: false }
     const spec = { ...shared, ...single, key, isIsolated: true }
     this.#keys.add(key)
     this.#pool.define(spec)

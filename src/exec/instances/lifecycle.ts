@@ -3,38 +3,27 @@
 import { assert, FndError } from '../../base/errors.ts'
 import { asFndError, contain, reportFault, type Unit } from '../../base/faults.ts'
 import type { IdSource } from '../../base/ids.ts'
-import type { Clock } from '../../base/time/clock.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
-import {
-  exitText,
-  type FnSpec,
-  hasFailed,
-  type Instance,
-  type TcpPorts,
-  type UnansweredCheck,
-} from '../driver.ts'
+import { exitText, type FnSpec, hasFailed, type Instance, type UnansweredCheck } from '../driver.ts'
 import type { NodeMemory, Reservation } from '../memory/node-memory.ts'
 import type { InstanceEventBody, InstanceObserver } from '../observers.ts'
 import { policyOf } from '../policy.ts'
 import type { Effect, InstanceId, Pool } from '../pool/pool.ts'
-import type { CallActivity } from '../readiness/liveness.ts'
 import type { Starter, StartRequest } from '../start/starter.ts'
 import type { StartOrder } from '../start/steps.ts'
+import { type CheckOwnerOptions, checkOwnerOf } from './check-owner.ts'
 import type { KeptTrials } from './kept-trials.ts'
 import { asStartErrorOf, nodeMemoryError } from './service-error.ts'
 import { failureGraceMsOf, Stops } from './stops.ts'
 
-export interface LifecycleOptions extends ExchangeLimits {
+export interface LifecycleOptions extends ExchangeLimits, CheckOwnerOptions {
   readonly order?: () => Pick<StartOrder, 'serverAwaitedBy' | 'waitForClients'>
   /** Whether the spec's containers keep running, because fnd stops only for an upgrade. */
   readonly staysRunning?: (spec: FnSpec) => boolean
-  /** Waits for the requests that an instance has got through its private ports. */
-  readonly finishRequests?: (spec: FnSpec, tcp: TcpPorts, overdue: AbortSignal) => Promise<void>
   /** Waits for the exit of other versions that must not overlap. Rejects with `FndError`. */
   readonly waitForPredecessors?: (spec: FnSpec, signal: AbortSignal) => Promise<void>
   readonly keptTrials?: Pick<KeptTrials, 'take'>
-  readonly clock: Clock
   readonly ids: IdSource
   readonly starter: Starter
   readonly instances: InstanceObserver
@@ -47,6 +36,8 @@ export interface LifecycleOwner {
   /** Whether a call of the spec that has arrived after this time waits for a slot. */
   hasCallWaiting(key: string, sinceMs: number): boolean
   calls(): readonly ActiveCall[]
+  /** The spec with this key has the limits that apply now. */
+  specOf(key: string): FnSpec | undefined
   /** Reports a bug, and has the pool rebuilt. */
   repairAfter(cause: unknown, unit: Unit): void
 }
@@ -59,7 +50,6 @@ export function unitOf(operation: string, spec: FnSpec | undefined): Unit {
 const fetchingFromMs = 250
 /** A check that has been without a response for this long is named in the log. */
 const reportedFromMs = 5000
-const finishPollMs = 100
 
 export class InstanceLifecycle {
   readonly running = new Map<InstanceId, RunningInstance>()
@@ -159,11 +149,14 @@ export class InstanceLifecycle {
         ...requestOf(running),
         reservation,
         onUnanswered: check => this.#onUnanswered(running, check),
-        checkOwner: {
-          activity: () => this.#activityOf(running),
-          finishCalls: () => this.#finishCalls(running),
-          reportOutage: reason => this.#emit(running, { kind: 'outage', reason }),
-        },
+        checkOwner: checkOwnerOf(running, {
+          options: this.#options,
+          pool: this.#pool,
+          owner: this.#owner,
+          overdue: this.overdue.signal,
+          isRunning: () => this.running.has(id),
+          emit: event => this.#emit(running, event),
+        }),
         onCompleted() {
           running.hasCompleted = true
         },
@@ -205,34 +198,6 @@ export class InstanceLifecycle {
     running.client = check.connect({ headBytesMax, bodyBytesMax })
     running.readyMs = nowMs
     this.#owner.changePool(() => this.#pool.admitEarly(id, nowMs), spec)
-  }
-
-  #activityOf(running: RunningInstance): CallActivity {
-    const nowMs = this.#now()
-    let oldestCallMs: number | undefined
-    const streamsMs: number[] = []
-    for (const call of this.#owner.calls()) {
-      // A WebSocket has no timeout, so it would excuse a server that hangs for ever.
-      if (call.running !== running || call.isOverdue || call.webSocket === 'open') continue
-      if (call.isStream && call.respondedMs > 0) streamsMs.push(nowMs - call.respondedMs)
-      else oldestCallMs = Math.max(oldestCallMs ?? 0, call.phases(nowMs).runMs)
-    }
-    const { servedMs } = running
-    return {
-      oldestCallMs,
-      streamsMs,
-      sinceResponseMs: servedMs === undefined ? undefined : nowMs - servedMs,
-    }
-  }
-
-  async #finishCalls(running: RunningInstance): Promise<void> {
-    const { id, spec, instance } = running
-    if (instance === null) return
-    running.isUnfit = true
-    this.#owner.changePool(() => this.#pool.cordon(id, this.#now()), spec)
-    while (this.#owner.calls().some(call => call.slot === id)) await Bun.sleep(finishPollMs)
-    if (instance.tcp !== undefined && this.running.has(id))
-      await this.#options.finishRequests?.(spec, instance.tcp, this.overdue.signal)
   }
 
   /** The request to which a starting instance of the spec has yet to respond. */

@@ -56,6 +56,8 @@ export class PoolRepair {
     memory.report()
     for (const spec of specs.values()) this.#define(spec, nowMs)
     for (const { id, isUnfit } of all) if (isUnfit) pool.replace(id, true, nowMs)
+    for (const { id, failedChecks = {} } of all)
+      if (Object.values(failedChecks).some(Boolean)) pool.setFailing(id, true, nowMs)
     const waiting = bySlot.get(0) ?? []
     for (const call of waiting.sort((a, b) => a.arrivedMs - b.arrivedMs)) placeAgain(call)
   }

@@ -18,6 +18,7 @@ import {
   startMsDefault,
   toleratedWaitMs,
 } from './scale.ts'
+import { Spares } from './spares.ts'
 import { Spread } from './spread.ts'
 
 export type PoolInstance<C extends object> = InstanceState<Fleet<C>>
@@ -35,7 +36,12 @@ export interface Demand {
   readonly isService?: boolean
   /** See `policy.ts`. */
   readonly holdsState?: boolean
-  readonly service?: { readonly opensAnyPort?: boolean; readonly restart?: RestartPolicy }
+  readonly service?: {
+    readonly opensAnyPort?: boolean
+    readonly restart?: RestartPolicy
+    readonly updateOrder?: string
+  }
+  readonly volume?: object
   readonly isIsolated?: boolean
   /** `fnd stop` has turned the function off. */
   readonly isStopped?: boolean
@@ -46,6 +52,8 @@ export interface Demand {
   readonly instancesMin: number
   /** At least 1. Instances that only finish their last calls count too. */
   readonly instancesMax: number
+  /** `instancesMax` is the total in the cluster, and `Fleet.share` the limit on this node. */
+  readonly isSpread?: boolean
   readonly idleTimeoutMs: number
   /** An idle instance is paused after this time if it can be; Infinity: never. */
   readonly pauseAfterMs: number
@@ -81,6 +89,8 @@ export interface FnLoad {
   readonly runMs: number
   /** The function has `instancesMax` instances. */
   readonly isAtLimit?: true
+  /** The ready instances of a service that is spread over the nodes. Absent for any other. */
+  readonly ready?: number
 }
 
 /** The fields of a `CallRequest` that matter when it finds no free slot. */
@@ -123,6 +133,8 @@ export class Fleet<C extends object> {
   floor = 0
   /** Keeps one instance as `instancesMin` would, but that of a function may still be evicted. */
   keepsOne = false
+  /** The instances that this node keeps of a service that is spread over the nodes. */
+  share = 0
   starting = 0
   ready = 0
   resuming = 0
@@ -145,6 +157,7 @@ export class Fleet<C extends object> {
   pressedSinceMs: number | undefined
   /** Since when there have been waiting calls, while there are. */
   waitingSinceMs = 0
+  readonly spares = new Spares<PoolInstance<C>>()
   readonly restarts = new RestartTracker('instance')
   failure: { readonly code: ErrorCode; readonly detail: string | undefined } | undefined
 
@@ -172,7 +185,13 @@ export class Fleet<C extends object> {
 
   /** Whether the service runs none or all of its `instancesMax`, which take calls round-robin. */
   get hasFixedSize(): boolean {
-    return this.demand.service?.opensAnyPort === true
+    return this.demand.service?.opensAnyPort === true || this.demand.isSpread === true
+  }
+
+  /** A node without a share may run one instance, for a call that no other node can take. */
+  get instancesMax(): number {
+    const { isSpread, instancesMax } = this.demand
+    return isSpread ? Math.max(1, this.share, this.floor) : instancesMax
   }
 
   /** The instances that have done their work. Each still takes up one of `instancesMax`. */
@@ -181,7 +200,19 @@ export class Fleet<C extends object> {
   }
 
   get isFull(): boolean {
-    return this.instances.size + this.finished >= this.demand.instancesMax
+    // A long stream on an instance that is leaving must not keep the service below its count.
+    const count = this.demand.isSpread ? this.usable : this.instances.size + this.finished
+    return count >= this.instancesMax
+  }
+
+  /**
+   * How many instances may stay if this node has more than its share; otherwise undefined. A spare
+   * comes on top, and a call that waits keeps the instance that starts for it.
+   */
+  get shareToRestore(): number | undefined {
+    const spare = this.spares.current === undefined ? 0 : 1
+    const allowed = Math.max(this.share + spare, this.floor, Math.min(1, this.waiting))
+    return this.demand.isSpread && this.usable > allowed ? allowed : undefined
   }
 
   /** Whether the last instance is protected from eviction. */
@@ -431,7 +462,7 @@ export class Fleet<C extends object> {
 
   canSpare({ running, streams, isHeld }: PoolInstance<C>): boolean {
     if (isHeld || streams > 0) return false
-    return running === 0 || this.instances.size < this.demand.instancesMax
+    return running === 0 || this.instances.size < this.instancesMax
   }
 
   /** Stops giving calls to an instance; its running calls continue. */
@@ -444,6 +475,7 @@ export class Fleet<C extends object> {
     if (instance.phase === 'resuming') this.resuming -= 1
     if (instance.phase === 'paused') this.#paused.remove(instance)
     instance.phase = 'doomed'
+    this.spares.forget(instance)
   }
 
   /** Undoes `doom` for an instance that still runs calls. */
@@ -508,6 +540,7 @@ export class Fleet<C extends object> {
     const runMs = this.runTime.ms ?? 0
     const waitMs = this.#waitMs(nowMs)
     const load = { free, running, waiting, starting, paused, waitMs, runMs }
+    if (this.demand.isSpread) return { ...load, ready: this.ready }
     // The limit matters only to a call that finds no slot.
     const isAtLimit = free === 0 && this.instances.size >= this.demand.instancesMax
     return isAtLimit ? { ...load, isAtLimit } : load

@@ -27,7 +27,7 @@ export interface Holding {
 }
 
 /** Instances that are kept beyond `instancesMin`. */
-export type Keep = Partial<Pick<Fleet<object>, 'floor' | 'keepsOne'>>
+export type Keep = Partial<Pick<Fleet<object>, 'floor' | 'keepsOne' | 'share'>>
 
 const noHolding: Holding = {
   ready: 0,

@@ -189,10 +189,10 @@ export class Inventory<C extends object> {
     let memoryWaitMs = 0
     let isFull = false
     for (const fleet of this.fleets.values()) {
-      const { running, waiting, instances, firstWaiter, demand } = fleet
+      const { running, waiting, instances, firstWaiter } = fleet
       // More nodes must not be the way around a quota.
       const isAtLimit =
-        instances.size >= demand.instancesMax || (waiting > 0 && !this.quotas.mayGrow(fleet))
+        instances.size >= fleet.instancesMax || (waiting > 0 && !this.quotas.mayGrow(fleet))
       calls += isAtLimit ? Math.min(running, instances.size) : running + waiting
       isFull ||= running > 0 && fleet.freeSlots === 0 && !isAtLimit && !this.canMakeRoom(fleet)
       if (firstWaiter === undefined || isAtLimit || !this.#lacksCapacity(fleet, nowMs)) continue
@@ -243,6 +243,7 @@ export class Inventory<C extends object> {
 
   /** The instances that are started without calls, and have no idle timeout. */
   instancesKept(fleet: Fleet<C>): number {
+    if (fleet.demand.isSpread) return this.isClosing(fleet) ? 0 : Math.max(fleet.share, fleet.floor)
     const kept = Math.max(
       this.instancesMin(fleet),
       fleet.keepsOne && !this.isClosing(fleet) ? 1 : 0,
@@ -263,7 +264,7 @@ export class Inventory<C extends object> {
     return counted < startsMax
   }
 
-  start(fleet: Fleet<C>, nowMs: number): void {
+  start(fleet: Fleet<C>, nowMs: number): PoolInstance<C> {
     const isRunning = this.room.hasSurvivor(fleet)
     this.#lastId += 1
     const instance = this.#add(this.#lastId, fleet, nowMs)
@@ -272,6 +273,7 @@ export class Inventory<C extends object> {
     assert(isRunning || this.memoryMb <= allowedMb, 'the memory of all instances fits the node')
     assert(this.quotas.freeMb(fleet.demand.appId) >= 0, 'an instance starts within its quota')
     this.effects.push({ do: 'start', instance: instance.id, key: fleet.demand.key })
+    return instance
   }
 
   #add(id: InstanceId, fleet: Fleet<C>, nowMs: number): PoolInstance<C> {
@@ -360,18 +362,20 @@ export class Inventory<C extends object> {
     this.forgetIfRetired(fleet)
   }
 
-  /**
-   * Applies new limits to a function's instances. Those beyond `instancesMax` stop, the least used
-   * first; returns the ones among them that have calls to finish.
-   */
+  /** Applies new limits to a function's instances, and returns the result of `stopBeyond`. */
   setDemand(fleet: Fleet<C>, demand: Demand, nowMs: number): PoolInstance<C>[] {
     fleet.demand = demand
     // The next tick recomputes when instances are due to pause and to time out.
     fleet.pauseDueMs = nowMs
     this.idleWakeMs = nowMs
+    return this.stopBeyond(fleet, demand.instancesMax)
+  }
+
+  /** Stops the instances beyond `count`, the least used first. Returns those that have calls. */
+  stopBeyond(fleet: Fleet<C>, count: number): PoolInstance<C>[] {
     const use = ({ phase, running }: PoolInstance<C>) =>
       phase === 'doomed' ? -2 : phase === 'ready' ? running : -1
-    const surplus = [...fleet.instances].sort((a, b) => use(b) - use(a)).slice(demand.instancesMax)
+    const surplus = [...fleet.instances].sort((a, b) => use(b) - use(a)).slice(count)
     for (const instance of surplus) this.stopSurplus(instance)
     return surplus.filter(({ running }) => running > 0)
   }
@@ -528,7 +532,7 @@ export class Inventory<C extends object> {
   hasAlternative({ fleet, isBlocked }: PoolInstance<C>, cpus: number, nowMs: number): boolean {
     if (fleet.unblocked > (isBlocked ? 0 : 1)) return true
     if (this.isClosing(fleet) || fleet.restarts.isBackingOff(nowMs)) return false
-    const most = Math.min(fleet.demand.instancesMax, instancesPerCoreMax * cpus)
+    const most = Math.min(fleet.instancesMax, instancesPerCoreMax * cpus)
     return fleet.instances.size < most && this.canMakeRoom(fleet)
   }
 

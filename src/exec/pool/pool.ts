@@ -132,15 +132,20 @@ export class Pool<C extends object> {
     const fleet = this.#inventory.fleets.get(key)
     if (fleet === undefined) return
     Object.assign(fleet, keep)
+    const count = keep.share === undefined ? undefined : fleet.shareToRestore
+    if (count !== undefined)
+      for (const one of this.#inventory.stopBeyond(fleet, count)) this.#fairness.forget(one)
     this.#inventory.idleWakeMs = nowMs
     this.#scaler.afterChange(fleet, nowMs)
   }
 
   /** Whether `keep` would change nothing. */
-  isKeeping(key: string, { floor, keepsOne }: Keep): boolean {
+  isKeeping(key: string, { floor, keepsOne, share }: Keep): boolean {
     const fleet = this.#inventory.fleets.get(key)
     if (fleet === undefined) return true
     if (floor !== undefined && floor !== fleet.floor) return false
+    if (share !== undefined && (share !== fleet.share || fleet.shareToRestore !== undefined))
+      return false
     return keepsOne === undefined || keepsOne === fleet.keepsOne
   }
 
@@ -397,6 +402,7 @@ export class Pool<C extends object> {
     this.#fairness.forget(instance)
     this.#inventory.remove(instance)
     fleet.restarts.recordFailedStart(nowMs)
+    fleet.spares.recordFailedStart(nowMs)
     fleet.failure = { code, detail }
     if (fleet.usable === 0) this.#waiting.failAll(fleet, code, detail)
     this.#scaler.afterChange(fleet, nowMs)
@@ -458,6 +464,27 @@ export class Pool<C extends object> {
     this.#scaler.afterChange(instance.fleet, nowMs)
   }
 
+  /** Marks an instance that fails its health check and keeps serving; see `spares.ts`. */
+  setFailing(id: InstanceId, isFailing: boolean, nowMs: number): void {
+    const instance = this.#inventory.find(id)
+    if (instance?.phase !== 'ready') return
+    const { fleet } = instance
+    const { spares } = fleet
+    const spare = spares.current
+    if (!isFailing) spares.forget(instance)
+    else if (instance !== spare) spares.failing.add(instance)
+    else {
+      // Otherwise, spares that pass only at their start would pile up.
+      spares.recordFailedStart(nowMs)
+      this.#inventory.stopSurplus(instance)
+    }
+    if (spares.failing.size === 0) {
+      fleet.failure = undefined
+      if (spare !== undefined && spare !== instance) this.#inventory.stopSurplus(spare)
+    }
+    this.#scaler.afterChange(fleet, nowMs)
+  }
+
   /** A running call became a stream (1), or one is about to be released (-1). */
   countStream(id: InstanceId, change: 1 | -1): void {
     const instance = this.#inventory.find(id)
@@ -514,7 +541,7 @@ export class Pool<C extends object> {
     if (starting > 0 || this.#waiting.size > 0 || idleWakeMs < untilMs) return true
     if (!this.#inventory.room.vacancies.isEmpty) return true
     for (const fleet of fleets.values()) {
-      const retryMs = fleet.restarts.dueMs
+      const retryMs = Math.max(fleet.restarts.dueMs, fleet.spares.dueMs)
       if (fleet.busy > 0 || (nowMs < retryMs && retryMs < untilMs)) return true
     }
     return false
@@ -623,7 +650,8 @@ export class Pool<C extends object> {
   prewarm(key: string, slots: number, nowMs: number): boolean {
     const fleet = this.#inventory.fleets.get(key)
     if (fleet === undefined || this.#inventory.isClosing(fleet)) return true
-    const { concurrency, instancesMax } = fleet.demand
+    const { instancesMax } = fleet
+    const { concurrency } = fleet.demand
     const wanted = Math.min(fleet.hasFixedSize ? Infinity : slots, instancesMax * concurrency)
     const has = (instances: number) => instances * concurrency >= wanted
     while (!has(fleet.usable) && this.#scaler.grow(fleet, nowMs));

@@ -138,8 +138,8 @@ export class Quotas<C extends object> {
 
   /** Says why the function's calls wait, if its quota is the reason. */
   shortageOf(fleet: Fleet<C>): string | undefined {
-    const { appId, memoryMb, instancesMax } = fleet.demand
-    if (fleet.instances.size >= instancesMax || this.mayGrow(fleet)) return undefined
+    const { appId, memoryMb } = fleet.demand
+    if (fleet.instances.size >= fleet.instancesMax || this.mayGrow(fleet)) return undefined
     const use = `it uses ${this.#usedMb(appId)} of ${this.#quotaMbOf(appId)} MiB on this node`
     return `${use}, and another instance needs ${memoryMb} MiB`
   }

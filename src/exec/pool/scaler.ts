@@ -1,4 +1,5 @@
 /** Starts and resumes the pool's instances, and shares memory and starts between functions. */
+import { mayRunTwice } from '../policy.ts'
 import type { Fairness } from './fairness.ts'
 import type { Fleet, PoolInstance } from './fleet.ts'
 import type { InstanceId } from './instance.ts'
@@ -192,11 +193,12 @@ export class Scaler<C extends object> {
 
   /**
    * Kept instances use free memory only, because other functions' warm instances are worth as much.
-   * The first instance of a service is the exception.
+   * The exceptions are the first instance of a service, and the node's share of a fixed count.
    */
   #makeRoomToKeep(fleet: Fleet<C>, nowMs: number): boolean {
     const { quotas } = this.#inventory
-    if (fleet.keepsLast && quotas.isFirst(fleet) && quotas.hasFree(fleet)) {
+    const isNeeded = fleet.demand.isSpread || quotas.isFirst(fleet)
+    if (fleet.keepsLast && isNeeded && quotas.hasFree(fleet)) {
       return this.#fairness.makeRoom(fleet, nowMs)
     }
     return this.#inventory.hasFreeMemory(fleet) && !this.#fairness.isReservedAgainst(fleet)
@@ -210,7 +212,18 @@ export class Scaler<C extends object> {
       if (!this.#makeRoomToKeep(fleet, nowMs)) break
       this.#inventory.start(fleet, nowMs)
     }
-    if (min === 0) this.#keeping.delete(fleet)
+    if (fleet.spares.isDue(fleet.usable, nowMs)) this.#startSpare(fleet, nowMs)
+    if (min === 0 && fleet.spares.failing.size === 0) this.#keeping.delete(fleet)
     else this.#keeping.add(fleet)
+  }
+
+  /** Like the new version in a rollout, a spare may exceed `instancesMax`. */
+  #startSpare(fleet: Fleet<C>, nowMs: number): void {
+    const inventory = this.#inventory
+    const { demand } = fleet
+    const sharesVolume = demand.volume !== undefined && !fleet.isFull
+    if (inventory.isClosing(fleet) || !(mayRunTwice(demand) || sharesVolume)) return
+    if (!inventory.quotas.mayGrow(fleet) || !this.#mayStart(fleet, nowMs)) return
+    if (this.#fairness.makeRoom(fleet, nowMs)) fleet.spares.current = inventory.start(fleet, nowMs)
   }
 }

@@ -56,6 +56,7 @@ export class ContainerReadiness {
         progress: spec.progress,
         owner: spec.checkOwner,
         mayStillInstall: () => watch.mayStillInstall(),
+        listensOnAnyPort: async () => (await openPortsOf(start, [])).length > 0,
       })
     const hasHealthCommand = check?.isOptional === false
     const instance = await startInstance(

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { contain } from '../../base/faults.ts'
 import { notPassedText } from '../../model/services/state.ts'
 import type { Instance } from '../driver.ts'
+import { FailedChecks } from './failed-checks.ts'
 import { alive, type CheckOwner, livenessAfter } from './liveness.ts'
 import { findMissingProgram } from './missing-program.ts'
 import type { StartProgress } from './progress.ts'
@@ -35,6 +36,7 @@ export interface HealthDeps {
   readonly owner?: CheckOwner | undefined
   /** Whether the container may yet create a program that it lacks. */
   mayStillInstall(): boolean
+  listensOnAnyPort(): Promise<boolean>
 }
 
 const startPauseMs = { min: 250, max: 2000 }
@@ -115,7 +117,7 @@ export class Health {
     const ended = new AbortController()
     let failedCheck: string | undefined
     contain({ operation: 'running a health command' }, async () => {
-      const failed = await this.#waitUntilUnhealthy(ended.signal)
+      const failed = await this.#waitUntilUnhealthy(instance, ended.signal)
       if (failed === undefined) return
       failedCheck = `${this.#check.name}: ${failed.reason}`
       this.#noteOutput(failed.output)
@@ -136,18 +138,42 @@ export class Health {
     }
   }
 
-  async #waitUntilUnhealthy(signal: AbortSignal): Promise<HealthResult | undefined> {
-    const { intervalMs, timeoutMs, retries } = this.#check
+  async #waitUntilUnhealthy(
+    instance: Instance,
+    signal: AbortSignal,
+  ): Promise<HealthResult | undefined> {
+    const { name, intervalMs, timeoutMs, retries } = this.#check
+    const { owner } = this.#deps
+    const note = (text: string): void => this.#wait.process.note(text)
+    const failed = new FailedChecks({ kind: 'command', owner, note })
+    const pause = (): Promise<boolean> =>
+      sleep(failed.intervalMsOf(intervalMs), true, { signal, ref: false }).catch(() => false)
     let liveness = alive
-    while (await sleep(intervalMs, true, { signal, ref: false }).catch(() => false)) {
+    while (await pause()) {
+      await failed.beforeCheck()
       const startedMs = performance.now()
       const result = await this.#deps.run(this.#check.command, timeoutMs, signal)
       if (result.kind === 'unknown' || signal.aborted) continue
       const check = { outcome: result.kind, startedMs, endedMs: performance.now() }
-      liveness = livenessAfter(liveness, { ...check, ...this.#deps.owner?.activity() })
-      if (liveness.failures >= retries) return result
+      if (result.kind === 'passed') failed.recordPass(startedMs)
+      else failed.recordFailure(check.endedMs)
+      const before = liveness
+      liveness = livenessAfter(before, { ...check, ...owner?.activity() })
+      if (liveness.failures < retries || liveness.failures === before.failures) continue
+      if (!(await failed.keeps(`${name}: ${result.reason}`, () => this.#stillServes(instance))))
+        return signal.aborted ? undefined : result
+      if (liveness.failures === retries) this.#noteOutput(result.output)
     }
     return undefined
+  }
+
+  /**
+   * fnd cannot ask a server of another protocol whether it hangs. Such a server therefore stays
+   * only if a new instance can start beside it.
+   */
+  async #stillServes(instance: Instance): Promise<boolean> {
+    const { owner, listensOnAnyPort } = this.#deps
+    return instance.stillServes?.() ?? (owner?.mayRunTwice() === true && listensOnAnyPort())
   }
 
   /**

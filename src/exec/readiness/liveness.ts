@@ -12,6 +12,10 @@ export interface CallActivity {
   readonly sinceResponseMs?: number | undefined
 }
 
+/** The two health checks that a service can declare: a path and a command. */
+export const checkKinds = ['path', 'command'] as const
+export type CheckKind = (typeof checkKinds)[number]
+
 /** What the checks of an instance need of the runner. A trial has none. */
 export interface CheckOwner {
   activity(): CallActivity
@@ -19,6 +23,14 @@ export interface CheckOwner {
   finishCalls(): Promise<void>
   /** Reports why an instance that keeps running does not serve, or undefined once it does. */
   reportOutage(reason: string | undefined): void
+  /** Whether a new instance may start while this one runs. */
+  mayRunTwice(): boolean
+  /** `passedMs` is the start of the check, or `-Infinity` if it has failed. */
+  recordCheck(kind: CheckKind, passedMs: number): void
+  /** When any instance of the service last passed, on any node; `-Infinity` if all fail. */
+  lastPassOfServiceMs(kind: CheckKind): Promise<number>
+  /** Reports why an instance that still gets calls fails, or undefined once it passes. */
+  keepServing(kind: CheckKind, reason: string | undefined): void
 }
 
 export interface Check extends CallActivity {

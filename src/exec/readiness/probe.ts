@@ -31,10 +31,7 @@ export class Probe {
     const deadlineMs = performance.now() + timeoutMs
     let first: ProbeResult | undefined
     for (const origin of this.#origins()) {
-      const lines = visitorHeadersOf(origin).map(([name, value]) => `${name}: ${value}\r\n`)
-      const head =
-        `GET ${this.#healthPath ?? '/'} HTTP/1.1\r\n${lines.join('')}` +
-        'user-agent: fnd-check\r\naccept: */*\r\n'
+      const head = headOf(this.#healthPath ?? '/', origin)
       const status = await statusOf(target, head, deadlineMs - performance.now(), signal)
       if (status === undefined) break
       const result = { ...origin, status }
@@ -43,6 +40,15 @@ export class Probe {
       first ??= result
     }
     return first
+  }
+
+  /**
+   * Requests a page that does not exist, which a server can refuse without its database. Undefined
+   * if there is no response in time.
+   */
+  statusOfUnknownPage(target: ListenTarget, timeoutMs: number): Promise<number | undefined> {
+    const [origin = { scheme: 'http', host: 'localhost' }] = this.#origins()
+    return statusOf(target, headOf('/fnd-liveness-check', origin), timeoutMs)
   }
 
   /** A proxy in front may add HTTPS, and a service may allow its checks only on `localhost`. */
@@ -58,6 +64,11 @@ export class Probe {
 
 export function describeOrigin({ scheme, host }: Origin): string {
   return `Host: ${host}, X-Forwarded-Proto: ${scheme}`
+}
+
+function headOf(path: string, origin: Origin): string {
+  const lines = visitorHeadersOf(origin).map(([name, value]) => `${name}: ${value}\r\n`)
+  return `GET ${path} HTTP/1.1\r\n${lines.join('')}user-agent: fnd-check\r\naccept: */*\r\n`
 }
 
 async function statusOf(

@@ -104,6 +104,7 @@ export class Web {
     const checks = new WebChecks(this.#options, {
       process: this.#process,
       send: timeoutMs => this.#probe.send(this.#target, timeoutMs),
+      statusOfUnknownPage: timeoutMs => this.#probe.statusOfUnknownPage(this.#target, timeoutMs),
       passes: result => this.#probe.passes(result),
       // The replacement may listen and hang as well, so it has to respond before it is ready.
       onReplace() {
@@ -126,6 +127,7 @@ export class Web {
         return this.#process.stop(graceMs)
       },
       recheck: callTimeoutMs => checks.recheck(callTimeoutMs),
+      stillServes: () => checks.stillServes(),
       responds: async ms => this.#probe.passes(await this.#probe.send(this.#target, ms)),
       sendCheck: async ms => (await this.#probe.send(this.#target, ms))?.status,
       memoryBytes: () => readIfRunning(sandboxed, () => sandboxed.memoryBytes()),

@@ -27,6 +27,8 @@ export interface SpecSettings extends FnSettings {
   readonly redis?: string | undefined
   /** How often the function was restarted by request. */
   readonly restarts?: number
+  /** See `spreadCountOf`. */
+  readonly spreadCount?: number | undefined
 }
 
 /** Fn has no limit; no node reaches this one. */
@@ -50,12 +52,13 @@ const tableDefaults = defaultsOf(functionSettings.instance)
 
 export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefaults): FnSpec {
   const hasFixedCount = defaults.isService === true && hasPrivatePorts(fn)
-  const { digest, routeId, secrets, redis, isSticky, isAlwaysOn, ...settings } = {
+  const { digest, routeId, secrets, redis, isSticky, isAlwaysOn, spreadCount, ...settings } = {
     ...tableDefaults,
     ...given,
     // A format may be left over from the time when the image was one of Fn's.
     ...(defaults.isService && { format: tableDefaults.format }),
     ...(hasFixedCount && { instancesMin: 0, instancesMax: instanceCountOf(fn) }),
+    ...(given.spreadCount && { instancesMin: 0, instancesMax: given.spreadCount }),
   }
   const { format } = settings
   const { hotInstancesMax, jwtKey, headers, ...route } = routeSettings(fn.annotations)
@@ -97,7 +100,8 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   const lasting = defaults.isService && {
     lastingKey: lastingKeyOf(spec, [...paths, ...named], given.restarts),
   }
-  if (!hasVolume) return { ...spec, ...lasting, key: keyOf(spec) }
+  const spread = spreadCount !== undefined && { isSpread: true }
+  if (!hasVolume) return { ...spec, ...lasting, ...spread, key: keyOf(spec) }
   const volume = { name, paths, version: '', ...(mounts.length > 0 && { mounts }) }
   const key = keyOf({ ...spec, volume })
   const instancesMax = settings.instancesMax ?? Math.max(1, settings.instancesMin)

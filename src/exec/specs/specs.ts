@@ -6,6 +6,7 @@ import { anyArchitecture } from '../../model/images/stored-image.ts'
 import { anyNode, nodeRangeOf } from '../../model/manifests/on-node.ts'
 import { serviceDefaults } from '../../model/manifests/service.ts'
 import { isFinished } from '../../model/services/finished.ts'
+import { spreadCountOf, spreadSince } from '../../model/services/instance-count.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { fnSettings } from '../../model/settings/settings.ts'
 import { withLentMounts } from '../../model/volumes/volume-settings.ts'
@@ -77,6 +78,12 @@ export class Specs {
     return this.takesRequests(route) && !this.isStatic(route)
   }
 
+  /** See `spreadCountOf` of the model. */
+  spreadCountOf(route: FnRoute): number | undefined {
+    const count = spreadCountOf(served(route).fn)
+    return count && this.#cluster.store.state.clusterVersion() >= spreadSince ? count : undefined
+  }
+
   of(route: FnRoute): FnSpec {
     return { ...this.#build(route), version: this.#cluster.store.versions.numberOf(route) }
   }
@@ -89,7 +96,12 @@ export class Specs {
       const spec = specOf(app, fn, { routeId: id }, { concurrency: 1, pauseAfterMs: Infinity })
       return { ...spec, staticSite: siteSpecOf(app, fn, hash ?? '') }
     }
-    const settings = { ...fnSettings(fn.annotations), routeId: id, ...this.#rowsOf(route) }
+    const settings = {
+      ...fnSettings(fn.annotations),
+      routeId: id,
+      spreadCount: this.spreadCountOf(route),
+      ...this.#rowsOf(route),
+    }
     const isService = manifest?.kind === 'service'
     const own = manifest && 'concurrency' in manifest ? manifest.concurrency : undefined
     const plain = specOf(app, fn, settings, {

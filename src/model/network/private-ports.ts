@@ -33,7 +33,7 @@ export function opensAnyPort({ annotations }: Pick<Fn, 'annotations'>): boolean 
   )
 }
 
-/** A service with private ports holds state, is always on, and runs on one node of the cluster. */
+/** A service with private ports holds state, is always on, and by default runs once. */
 export function hasPrivatePorts(fn: Pick<Fn, 'annotations'>): boolean {
   return hasTcpPorts(fn) || opensAnyPort(fn) || publishSetting in fn.annotations
 }
@@ -48,7 +48,7 @@ export function impliedPortsOf(fn: Pick<Fn, 'annotations'>): number[] | undefine
   return [...new Set(ports.map(({ target }) => target))].sort((a, b) => a - b)
 }
 
-/** How many instances a service with private ports runs. */
+/** How many instances a service with private ports runs, if they all share one node. */
 export function instanceCountOf(fn: Pick<Fn, 'annotations'>): number {
   const { instanceCount } = functionSettings.service
   return (opensAnyPort(fn) && readSettings({ instanceCount }, fn.annotations).instanceCount) || 1

@@ -186,6 +186,11 @@ export function clientsFirst<F>(graph: ServerGraph<F>): F[][] {
   return groups
 }
 
+export function cycleErrorOf(fn: OrderedFn, fns: readonly OrderedFn[]): string | undefined {
+  const cycle = findCycle(fn, fns)
+  return cycle && `depends_on has a cycle: ${cycle.join(' -> ')}; remove one of these dependencies`
+}
+
 /** The shortest chain of declared dependencies from `fn` back to itself, as names. */
 export function findCycle(fn: OrderedFn, fns: readonly OrderedFn[]): string[] | undefined {
   const paths = new Map([[fn, [fn.name]]])

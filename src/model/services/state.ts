@@ -4,6 +4,7 @@
 export const serviceStates = [
   'down',
   'crashing',
+  'unhealthy',
   'waiting',
   'unknown',
   'starting',
@@ -25,7 +26,7 @@ interface Described {
 
 /** Whether something that should run does not, and may need an operator. */
 export function isTrouble({ state }: Pick<Described, 'state'>): boolean {
-  return state === 'down' || state === 'crashing' || state === 'waiting'
+  return ['down', 'crashing', 'unhealthy', 'waiting'].includes(state)
 }
 
 export function worstFirst<T extends Pick<Described, 'state'>>(all: readonly T[]): T[] {

@@ -109,7 +109,7 @@ const invokeKey: Check = value =>
     ? undefined
     : `must be a string of at least ${invokeKeyLengthMin} characters`
 
-const methodList: Check = value =>
+export const methodList: Check = value =>
   Array.isArray(value) && value.length > 0 && value.every(one => /^[A-Z]{1,20}$/.test(String(one)))
     ? undefined
     : 'must be a list of methods, as ["GET", "POST"]'

@@ -24,7 +24,7 @@ const apps = {
   },
   'service-down': {
     meaning:
-      'A service is [down or crashing](../topics/services.md#states). It changes the exit code only with `--strict`.',
+      'A service is [down, crashing or unhealthy](../topics/services.md#states). It changes the exit code only with `--strict`.',
     remedy: 'Follow the reason, and read `fnd logs`.',
   },
   'rollout-failed': {
@@ -39,7 +39,7 @@ const apps = {
   },
   'instances-missing': {
     meaning:
-      "The node or a quota has no memory for a function's `--min-instances`. It changes the exit code only with `--strict`.",
+      "The node or a quota has no memory for a function's `--min-instances`, or a service runs fewer than its `--instances`. It changes the exit code only with `--strict`.",
     remedy: 'Lower `--memory` or `--min-instances`, or set [quotas](../topics/resources.md).',
   },
   'primary-unavailable': {

@@ -67,6 +67,14 @@ export const migrations: readonly Migration[] = [
     },
   },
   { version: 13, fn: rewriteAwsSchedules },
+  // Without `any-port`, `instances` had no effect, and an upgrade must not start or stop instances.
+  {
+    version: 13,
+    fn: ({ annotations }) =>
+      annotations['fnd.io/any-port'] === 'true' && 'fnd.io/commands' in annotations
+        ? undefined
+        : { 'fnd.io/instances': 'null' },
+  },
 ]
 
 /** `isHttpPortAlsoPrivate` as it was at version 13, which later changes must not affect. */

@@ -36,7 +36,7 @@ const methodsSince: Readonly<Record<number, string>> = {
     volume.replace volume.report volume.rescued-files volume.snapshot volume.snapshot-app
     volume.snapshot-together volume.stage volume.stopping volume.written-upload warm
     webhook.report`,
-  13: 'volume.snapshot-frequent service.check-status',
+  13: 'volume.snapshot-frequent service.check-status service.last-pass',
 }
 
 /** Methods for files are defined once, with the name of the kind as their prefix. */

@@ -288,7 +288,8 @@ const effectiveOn: Readonly<Record<string, readonly string[]>> = {
   'cap-drop': [],
   'any-port': [],
   aliases: [],
-  instances: [],
+  // The server refuses it where it cannot work.
+  instances: ['image', 'function', 'directory', 'service'],
   'health-interval': [],
   'health-timeout': [],
   'health-retries': [],

@@ -132,9 +132,15 @@ test('an app reaches every port, through a redeploy, a crash and a drain', async
   await cluster.node(0).start()
   await until(async () => (await who('api:8000')).startsWith('two '), 'the adoption', waitMs)
   expect(await run('grep " api " /etc/hosts')).toBe(hosts)
+  expect(await apiContainersOf(remapped)).toEqual(containers)
   for (const node of cluster.nodes.slice(1)) await node.start()
   await cluster.waitUntilHealthy()
-  expect(await apiContainersOf(remapped)).toEqual(containers)
+  // One of the adopted containers makes way for one on the second node.
+  await hasInstances(plain, 1)
+  await hasInstances(remapped, 1)
+  expect(containers).toContain((await apiContainersOf(remapped))[0] ?? '')
+  const addresses = await Promise.all(Array.from({ length: 20 }, () => who('api:8000')))
+  expect(new Set(addresses).size).toBe(2)
 
   // The third node has no containers, so its process always connects to another node.
   await user.ok('fns update shop/get --min-instances 1')

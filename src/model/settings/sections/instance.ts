@@ -178,7 +178,7 @@ export const instance = {
 function hasFixedCount(facts: FnFacts): Reason {
   const { tcpPorts, opensAnyPort } = readSettings(service, facts.annotations)
   if (opensAnyPort && isImageService(facts)) return 'with any-port, instances sets their number'
-  return tcpPorts && 'a service with private ports runs once'
+  return tcpPorts && 'with private ports, instances sets their number'
 }
 
 function formatIsSerial({ kind, annotations }: FnFacts): Reason {

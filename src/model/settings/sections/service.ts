@@ -322,11 +322,10 @@ export const service = {
   instanceCount: {
     name: 'instances',
     type: integer(1, 100),
-    default: 1,
-    help: 'with --any-port, how many instances run in the cluster',
-    note: 'They share one node.',
+    defaultText: 'follows the load; 1 with private ports',
+    help: 'exact number of instances of a web service, spread over the nodes',
+    note: 'See [How many copies run](../topics/services.md#how-many-copies-run).',
     restarts: false,
-    ignoredWhen: lacksAnyPort,
   },
   healthCommand: {
     name: 'health-command',

@@ -135,7 +135,12 @@ export class VersionRoutes {
 
 function buildVersionRoutes({ app, fn }: FnRoute, versions: readonly Version[]): LoadedVersions {
   // Only the current version is kept warm.
-  const { 'fnd.io/min-instances': _, 'fnd.io/always-on': __, ...annotations } = fn.annotations
+  const {
+    'fnd.io/min-instances': _,
+    'fnd.io/always-on': __,
+    'fnd.io/instances': ___,
+    ...annotations
+  } = fn.annotations
   const routes = new Map<string, FnRoute>()
   const slots: FnRoute[] = []
   for (const version of versions) {
