@@ -1,11 +1,12 @@
 /** Reads a directory's Procfile. */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { nameIn } from './any-case.ts'
 import { decodeText } from './trace/source.ts'
 
 /** `type` is undefined for a line that cannot be parsed. Blank lines and comments are left out. */
 function linesOf(dir: string) {
-  const path = join(dir, 'Procfile')
+  const path = join(dir, nameIn(dir, 'Procfile'))
   const text = existsSync(path) ? decodeText(path, readFileSync(path)) : ''
   return text.split(/\r\n?|\n/).flatMap((line, at) => {
     const [, type, command = ''] = /^\s*([\w-]+)\s*:\s*(.*\S)/.exec(line) ?? []

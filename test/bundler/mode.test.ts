@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { join } from 'node:path'
 import { buildBundleContent, type CodeOptions } from '../../src/bundler/content.ts'
-import { buildSteps } from '../../src/cli/deploy/build/scripts.ts'
+import { buildSteps } from '../../src/cli/deploy/build/steps.ts'
 import { withConfig } from '../../src/exec/service/commands.ts'
 import { type Files, treeMaker } from '../files.ts'
 

@@ -311,7 +311,7 @@ test.each(['', 'services:', 'functions: {}'])('a file with %j says that it runs 
 test.each([
   ['healthcheck: {test: a}', 'write health_path, as in health_path: /up'],
   ['healthCheckPath: /up', 'write health_path, as in health_path: /up'],
-  ['replicas: 2', 'write min_instances, which applies to each node, or processes for workers'],
+  ['replicas: 2', 'write instances for a web service, or processes for workers'],
   ['domains: [a.example]', 'did you mean host?'],
   ['command: a', 'did you mean start?'],
   ['release: a', 'add a release line to the Procfile, or for an image, write it under commands'],

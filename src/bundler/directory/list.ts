@@ -29,6 +29,8 @@ export interface DirectoryOptions extends IgnoreOptions {
   readonly envFiles?: readonly string[]
   /** Packages that the project uses, whether or not it declares them. */
   readonly packages?: readonly string[]
+  /** The real paths of the project's workspace, and of the packages that its commands select. */
+  readonly workspace?: { readonly root: string; readonly selected: readonly string[] } | undefined
 }
 
 export interface LeftOut {
@@ -119,6 +121,7 @@ class Listing {
     this.#addDependencies(project, packages)
     for (const path of include) this.#include(path)
     this.#followLinks()
+    if (options.workspace !== undefined) this.#addWorkspace(options.workspace)
   }
 
   content(): DirectoryContent {
@@ -242,6 +245,19 @@ class Listing {
       this.#declared.add(join(owner, 'node_modules', name))
       if (!isWithin(owner, this.#project)) this.#addInstalled(owner)
     }
+  }
+
+  /** Adds the selected packages, and those files of the root that describe the workspace. */
+  #addWorkspace({ root, selected }: NonNullable<DirectoryOptions['workspace']>): void {
+    // A project that needs nothing outside of itself stays at the top of its bundle.
+    if (selected.length === 0 && this.#tops.size === 1) return
+    for (const name of ['package.json', 'pnpm-workspace.yaml'])
+      if (existsSync(join(root, name))) this.#addOutside(join(root, name))
+    for (const dir of selected) {
+      if (dir !== root) this.#addOutside(dir)
+      this.#addDependencies(dir)
+    }
+    this.#followLinks()
   }
 
   #addInstalled(owner: string): void {

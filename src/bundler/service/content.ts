@@ -18,6 +18,7 @@ import type { ProjectFacts, ServiceMode } from './mode.ts'
 import { findNodeUse } from './node-use.ts'
 import { findPermissionFlag } from './permission.ts'
 import { unreadWarnings } from './unread.ts'
+import { packagesRunBy, workspaceOf } from './workspace.ts'
 
 export interface ServiceOptions extends DirectoryOptions {
   /** The config that the deploy sets. */
@@ -33,11 +34,12 @@ export function bundleService(
   const keys = keysNamedIn(options.config, dir)
   const include = [...(options.include ?? []), ...keys]
   const packages = entry === undefined ? [] : packagesUsedBy(dir, entry)
-  const listed = listDirectory(dir, { ...options, include, packages })
+  const commands = { ...processes, ...(mode.start !== undefined && { web: mode.start }) }
+  const workspace = workspacePartsOf(dir, Object.values(commands))
+  const listed = listDirectory(dir, { ...options, include, packages, workspace })
   const { files, links, dirs, cwd, leftOut } = listed
   const json = manifestOf(dir)
   const { node } = Object(json.engines)
-  const commands = { ...processes, ...(mode.start !== undefined && { web: mode.start }) }
   const env = { ...npmVariables(json), ...rubyEnv(dir, Object.values(commands)), ...mode.env }
   const [realDir, ownPackages] = [realpathSync(dir), ownPackagesIn(files)]
   const permissionFlagIn = findPermissionFlag(realDir, commands, ownPackages)
@@ -67,6 +69,14 @@ export function bundleService(
   const schedules = declaredSchedules({ dir: inputDir })
   const content = { manifest, files, links, dirs, omitted, inputs: [], inputDir, schedules, notes }
   return { ...content, nodeUse: findNodeUse(realDir, commands, ownPackages) }
+}
+
+/** A service at the root has the whole workspace anyway. */
+function workspacePartsOf(dir: string, commands: readonly string[]): DirectoryOptions['workspace'] {
+  const workspace = workspaceOf(dir)
+  if (workspace === undefined || workspace.own === workspace.root) return undefined
+  const selected = packagesRunBy(workspace, commands).map(one => one.dir)
+  return { root: workspace.root.dir, selected }
 }
 
 function ownPackagesIn(files: readonly BundleFile[]): string[] {

@@ -16,7 +16,7 @@ export interface SiteListing {
   readonly leftOut: readonly LeftOut[]
 }
 
-const projectFiles = /^(?:node_modules|app\.ya?ml)$|(?:^|\/)func\.(?:ya?ml|json)$/
+const projectFiles = /^(?:node_modules|app\.ya?ml)$|(?:^|\/)func\.(?:ya?ml|json)$/i
 
 export function listSite(
   dir: string,

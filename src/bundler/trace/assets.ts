@@ -10,7 +10,7 @@ const referencingFile = new RegExp(
   'i',
 )
 /** Tool configuration refers to sources, which the program does not read at run time. */
-const toolConfig = /^(?:package(?:-lock)?|[tj]sconfig.*|wrangler|func|app)\.(?:json|ya?ml|toml)$/
+const toolConfig = /^(?:package(?:-lock)?|[tj]sconfig.*|wrangler|func|app)\.(?:json|ya?ml|toml)$/i
 /** Larger files are assumed to be data, and are not scanned. */
 const bytesMax = 128 * 1024
 

@@ -1,7 +1,8 @@
 /** Recognizes Compose files by their names. */
-import { existsSync, readdirSync, statSync } from 'node:fs'
+import { readdirSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { spellingsIn } from '../../bundler/any-case.ts'
 
 /** Any YAML file that a command names counts as a Compose file, unless it is a project file. */
 export function isComposeFile(path: string | undefined): boolean {
@@ -29,9 +30,9 @@ export function composeFilesAmong(
  */
 export function composeFilesIn(dir: string): string[] {
   if (!statSync(dir, { throwIfNoEntry: false })?.isDirectory()) return []
-  const rank = (name: string): number => (/compose\.ya?ml$/.test(name) ? 0 : 1)
+  const rank = (name: string): number => (/compose\.ya?ml$/i.test(name) ? 0 : 1)
   return readdirSync(dir)
-    .filter(name => /^(?:docker-)?compose(?:[.-][\w.-]+)?\.ya?ml$/.test(name))
+    .filter(name => /^(?:docker-)?compose(?:[.-][\w.-]+)?\.ya?ml$/i.test(name))
     .sort((a, b) => rank(a) - rank(b) || (a < b ? -1 : 1))
     .map(name => join(dir, name))
 }
@@ -46,8 +47,10 @@ const overrideNames = ['compose', 'docker-compose'].flatMap(stem => [
  * and it may be what keeps a port private.
  */
 export function unreadOverridesOf(paths: readonly string[]): string[] {
-  const beside = paths.flatMap(path => overrideNames.map(name => join(dirname(path), name)))
+  const beside = paths.flatMap(path =>
+    spellingsIn(dirname(path), overrideNames).map(name => join(dirname(path), name)),
+  )
   const unread = new Map(beside.map(path => [resolve(path), path]))
-  for (const path of paths) unread.delete(resolve(path))
-  return [...unread.values()].filter(existsSync)
+  const named = paths.map(path => resolve(path).toLowerCase())
+  return [...unread].flatMap(([full, path]) => (named.includes(full.toLowerCase()) ? [] : path))
 }

@@ -55,11 +55,10 @@ async function run(session: Session, path: string, options: RunOptions): Promise
   const body = bodyFrom(session, options.data)
   await checkNoProject(session, path, options)
   if (options.build)
-    await (await import('../deploy/build/scripts.ts')).buildProject(
-      session,
-      path,
-      configOf(options),
-    )
+    await (await import('../deploy/build/scripts.ts')).buildProject(session, path, {
+      config: configOf(options),
+      start: options.start,
+    })
   // Bundle before starting the node, because most errors are in the source.
   const content = await bundle(path, options).catch(error => {
     // On Heroku, this is `run bash`.

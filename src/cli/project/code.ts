@@ -3,6 +3,7 @@
 import { existsSync, realpathSync } from 'node:fs'
 import { basename, dirname, join, resolve, sep } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { nameIn } from '../../bundler/any-case.ts'
 import { type BundleContent, notFoundNote } from '../../bundler/bundle.ts'
 import { buildBundleContent, type CodeOptions, withoutFiles } from '../../bundler/content.ts'
 import type { MountedFiles } from '../../bundler/mounted-files.ts'
@@ -34,7 +35,7 @@ import { watchedFiles } from '../deploy/watch.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import type { Existing } from '../objects.ts'
 import type { Session } from '../session.ts'
-import { funcFilesIn, isBundleDir, isProjectFile, projectDirOf } from './find.ts'
+import { funcFilesIn, isBundleDir, isFuncFile, isProjectFile, projectDirOf } from './find.ts'
 import { buildImage, imageNameOf, projectBuildInputs, sourceHashOf } from './image.ts'
 import type { ProjectFn } from './load.ts'
 import { mountedFilesOf } from './mounted-files.ts'
@@ -65,6 +66,10 @@ export interface CodeJob {
   readonly config: Readonly<Record<string, string>>
   /** The names of the scheduled commands that earlier services of the project have declared. */
   readonly claimedCommands: Set<string>
+  /** The config that the project and the flags give to all of its services. */
+  readonly sharedConfig: Readonly<Record<string, string>>
+  /** The steps of `--build` that have run for earlier services of the project. */
+  readonly doneSteps: Set<string>
   /** The images that this deploy has built for several services, by the name of the build. */
   readonly builtIds: Map<string, string>
 }
@@ -187,7 +192,7 @@ function needsImage({ dir, fields }: ProjectFn, options: ProjectOptions): boolea
   const isScript =
     runtime === undefined || /^(embedded|node|bun|deno|javascript|typescript)/.test(runtime)
   const isHotOverStdio = /^(http|json|cloudevent)$/.test(format ?? '')
-  return !isScript || isHotOverStdio || existsSync(join(dir, 'Dockerfile'))
+  return !isScript || isHotOverStdio || existsSync(join(dir, nameIn(dir, 'Dockerfile')))
 }
 
 /** `named` is the Dockerfile that the project file names, which needs no record on the server. */
@@ -264,9 +269,10 @@ async function isPinnedToLocalImage(job: CodeJob, image: string): Promise<boolea
 async function fromFiles(job: CodeJob): Promise<FnCode> {
   const { session, fn, options } = job
   const path = resolve(fn.dir, fn.fields.code ?? '.')
-  if (options.build && packageOf(path) !== undefined)
-    await buildProject(session, path, job.config, options.platforms)
-  else if (fn.fields.runtime !== undefined && !options.isDry) await installPackages(fn.dir)
+  if (options.build && packageOf(path) !== undefined) {
+    const start = options.start ?? fn.fields.start
+    await buildProject(session, path, { ...job, start, platforms: options.platforms })
+  } else if (fn.fields.runtime !== undefined && !options.isDry) await installPackages(fn.dir)
   const content = isBundleDir(path) ? readBundleDir(path) : await bundleUnlessPending(job, path)
   if (content === undefined) return { code: { image: pendingImage }, annotations: {} }
   for (const note of content.notes ?? []) session.terminal.note(`${fn.name}: ${note}`)
@@ -290,7 +296,7 @@ async function fromFiles(job: CodeJob): Promise<FnCode> {
 /** A service would otherwise get the runtime that its commands suggest, whatever was meant. */
 function checkRuntimeField({ fn }: CodeJob): void {
   const { runtime = '' } = fn.fields
-  if (['', 'embedded', 'node'].includes(runtime) || basename(fn.file).startsWith('func.')) return
+  if (['', 'embedded', 'node'].includes(runtime) || isFuncFile(fn.file)) return
   throw new CliError('usage', `${fn.file}: runtime must be embedded or node, and not ${runtime}`, {
     hint: 'the embedded runtime is Bun; a service in another language needs no such field',
   })
@@ -298,7 +304,7 @@ function checkRuntimeField({ fn }: CodeJob): void {
 
 /** Fn has no functions in app.yaml, so the author may have meant the setting. */
 function noteLanguageField({ session, fn }: CodeJob): void {
-  if (fn.fields.runtime !== 'node' || !basename(fn.file).startsWith('app.')) return
+  if (fn.fields.runtime !== 'node' || !/^app\./i.test(basename(fn.file))) return
   session.terminal.note(
     `${fn.name}: "runtime: node" names Fn's language; to run on the server's Node, ` +
       `give the function the annotation "${runtimeSetting}: node"`,

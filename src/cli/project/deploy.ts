@@ -3,7 +3,6 @@
 import { resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { keptKeysSince } from '../../model/kept-keys.ts'
-import { dependencyErrorOf } from '../../model/services/order.ts'
 import type { WireBacklog } from '../../wire/calls.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
 import { confirmLossOfSecrets, describeKeys, exportAdvice } from '../apps/losses.ts'
@@ -12,6 +11,7 @@ import { listBacklogs } from '../backlogs.ts'
 import { requireConsent } from '../confirm.ts'
 import { pathWarning } from '../deploy/flags/address-check.ts'
 import { deploy } from '../deploy/pipeline.ts'
+import { checkFieldsTogether } from '../deploy/plan/project-checks.ts'
 import { hintAtRedis } from '../deploy/plan/redis-hint.ts'
 import { planRepeatably } from '../deploy/plan/replan.ts'
 import { describeProject, fetchChangedKinds } from '../deploy/report/project.ts'
@@ -19,14 +19,13 @@ import type { BuiltFn, DeployResult, Target } from '../deploy/types.ts'
 import { fnFieldsFrom } from '../flags/function-options.ts'
 import { findApp, listFns } from '../objects.ts'
 import type { Session } from '../session.ts'
-import { buildFn, type ProjectOptions } from './code.ts'
+import { buildFn, type CodeJob, type ProjectOptions } from './code.ts'
 import { inFieldWords } from './field-words.ts'
 import { type LeftBehind, listLeftBehind, renameWarnings, withRenameHint } from './left-behind.ts'
 import { findAppName, loadProject, type Project, type ProjectFn } from './load.ts'
 import { appRequest, fnRequest } from './request.ts'
 import { checkStage, recordStage } from './stage-check.ts'
 import { ownAppOf, stageKey, stageValueOf } from './stage-rule.ts'
-import type { Variables } from './variables.ts'
 import { projectWarnings } from './warnings.ts'
 
 export async function deployProjects(
@@ -116,17 +115,15 @@ export async function targetOf(
   const app = appRequest(project, variables)
   const storedApp = await findApp(client, app.name)
   const storedFns = storedApp === undefined ? [] : await listFns(client, storedApp.id)
-  checkDependencies(routed, prune && project.isWhole ? [] : storedFns, options, variables)
+  const flags = fnFieldsFrom(options)
+  const requests = routed.map(fn => ({ ...fnRequest(fn, flags, variables), file: fn.file }))
+  checkFieldsTogether(requests, prune && project.isWhole ? [] : storedFns, project.stage)
   await checkStage(session, project, { app: storedApp, fns: storedFns }, options)
   if (app.redis === false) await confirmLossOfKeys(session, app.name, options)
-  const shared = {
-    claimedCommands: new Set<string>(),
-    builtIds: new Map<string, string>(),
-    projectFns: project.fns,
-  }
+  const shared = sharedByBuilds(project, { ...app.config, ...flags.config })
   const fns = project.fns.map(given => {
     const fn = withFlags(given, options)
-    const { name, annotations, ...fields } = fnRequest(fn, fnFieldsFrom(options), variables)
+    const { name, annotations, ...fields } = fnRequest(fn, flags, variables)
     const config = { ...app.config, ...fields.config }
     const existing = { app: storedApp, fn: storedFns.find(one => one.name === name) }
     const build = async (): Promise<BuiltFn> => {
@@ -185,17 +182,13 @@ export async function targetOf(
   }
 }
 
-/** The server checks this too, but only after the builds, and without the name of the file. */
-function checkDependencies(
-  fns: readonly ProjectFn[],
-  staying: readonly { readonly name: string }[],
-  options: ProjectOptions,
-  variables: Variables,
-): void {
-  const names = [...fns, ...staying].map(({ name }) => name)
-  for (const fn of fns) {
-    const error = dependencyErrorOf(fnRequest(fn, fnFieldsFrom(options), variables), names)
-    if (error !== undefined) throw new CliError('usage', `${fn.file}: ${error}`)
+function sharedByBuilds({ fns }: Project, sharedConfig: CodeJob['sharedConfig']) {
+  return {
+    claimedCommands: new Set<string>(),
+    builtIds: new Map<string, string>(),
+    doneSteps: new Set<string>(),
+    sharedConfig,
+    projectFns: fns,
   }
 }
 

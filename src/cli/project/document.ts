@@ -4,8 +4,9 @@ import { isAlias, isMap, isScalar, isSeq } from 'yaml'
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
 import { isApiField } from '../../model/settings/function-settings.ts'
 import { placeOf, protectionAskedBy } from '../../model/settings/protective.ts'
-import type { Setting, StoredValue } from '../../model/settings/setting.ts'
+import { annotationKeyOf, type Setting, type StoredValue } from '../../model/settings/setting.ts'
 import { parseSetting } from '../../model/settings/setting-texts.ts'
+import { settingError } from '../../model/settings/settings.ts'
 import { readTextFile } from '../env-file.ts'
 import { Removal } from './stages.ts'
 import { adviceForField } from './unknown-fields.ts'
@@ -123,7 +124,26 @@ export function setting<S extends Setting>(row: S): Reader<StoredValue<S>> {
     // IronFunctions wrote the timeouts in func.json as nanoseconds.
     const given = isTimeout ? text(yaml).replace(/^(\d+)0{9}$/, '$1') : text(yaml)
     const value = parseSetting(row, given) ?? fail(yaml, `must be ${row.type.syntax}`)
-    return value as StoredValue<S>
+    const error = rangeErrorOf(row, value)
+    return error === undefined ? (value as StoredValue<S>) : fail(yaml, error)
+  }
+}
+
+/** An empty value removes a setting, and in Fn's files a limit of 0 stands for the default. */
+function rangeErrorOf(row: Setting, value: unknown): string | undefined {
+  if (isApiField(row)) return value === 0 ? undefined : row.type.check(value)
+  return value === '' ? undefined : settingError('fn', annotationKeyOf(row), JSON.stringify(value))
+}
+
+/** Fails with the reason that `errorOf` finds in the value. */
+export function checked<T>(
+  reader: Reader<T>,
+  errorOf: (value: T, yaml: YamlValue) => string | undefined,
+): Reader<T> {
+  return yaml => {
+    const value = reader(yaml)
+    const error = errorOf(value, yaml)
+    return error === undefined ? value : fail(yaml, error)
   }
 }
 

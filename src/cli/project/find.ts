@@ -2,6 +2,7 @@
 import { existsSync, readdirSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
+import { namesIn } from '../../bundler/any-case.ts'
 import { isDataDir, isPrivate } from '../../bundler/files.ts'
 import { holdsCode } from '../../bundler/service/facts.ts'
 import { readTextFile } from '../env-file.ts'
@@ -11,25 +12,29 @@ const appFileNames = ['app.yaml', 'app.yml']
 
 /** The files beside a project file that are not read because of it. */
 export function filesHiddenBy(path: string): string[] {
-  const own = basename(path)
-  const names = funcFileNames.includes(own) ? funcFileNames : appFileNames
-  return names
-    .filter(name => name !== own)
-    .map(name => join(dirname(path), name))
-    .filter(existsSync)
+  const all = filesIn(dirname(path), isFuncFile(path) ? funcFileNames : appFileNames)
+  return all.filter(one => basename(one) !== basename(path))
+}
+
+function filesIn(dir: string, names: readonly string[]): string[] {
+  return namesIn(dir, names).map(name => join(dir, name))
+}
+
+export function isFuncFile(path: string): boolean {
+  return funcFileNames.includes(basename(path).toLowerCase())
 }
 
 export function isProjectFile(path: string): boolean {
-  return /^(func\.(ya?ml|json)|app\.ya?ml)$/.test(basename(path))
+  return isFuncFile(path) || appFileNames.includes(basename(path).toLowerCase())
 }
 
 export function funcFileIn(dir: string): string | undefined {
-  return funcFileNames.map(name => join(dir, name)).find(existsSync)
+  return filesIn(dir, funcFileNames)[0]
 }
 
 /** App Engine's app.yaml has a `runtime`, and is not Fn's. */
 export function appFileIn(dir: string): string | undefined {
-  const path = appFileNames.map(name => join(dir, name)).find(existsSync)
+  const [path] = filesIn(dir, appFileNames)
   return path === undefined || /^runtime:/m.test(readTextFile(path)) ? undefined : path
 }
 
@@ -57,7 +62,7 @@ export function projectDirOf({
   readonly file: string
   readonly dir: string
 }): string {
-  return (funcFileNames.includes(basename(file)) && appDirAbove(dir)) || dir
+  return (isFuncFile(file) && appDirAbove(dir)) || dir
 }
 
 /** Detects a bundle that `fnd export` unpacked. */

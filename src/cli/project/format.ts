@@ -2,7 +2,13 @@
 
 import { parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
 import { appNames, parseAppNames } from '../../model/network/app-network.ts'
-import { overlapPolicies, schedulePlatforms } from '../../model/schedules/schedule.ts'
+import { hostAddress } from '../../model/routing/hosts.ts'
+import {
+  overlapPolicies,
+  scheduleError,
+  schedulePlatforms,
+  schedulePrefix,
+} from '../../model/schedules/schedule.ts'
 import {
   flagSettings,
   functionSettings,
@@ -10,8 +16,10 @@ import {
 } from '../../model/settings/function-settings.ts'
 import { fieldNameOf, type StoredValue } from '../../model/settings/setting.ts'
 import { parseMilliCores } from '../../model/settings/setting-types.ts'
+import { methodList } from '../../model/settings/settings.ts'
 import {
   annotation,
+  checked,
   fail,
   fields,
   flag,
@@ -35,21 +43,22 @@ import {
 } from './document.ts'
 import { adviceForMisplaced } from './unknown-fields.ts'
 
-const hosts = { host: list(text), share_host: flag, redirect_www: flag }
+const host = checked(text, name => (name === '' ? undefined : hostAddress(name.toLowerCase())))
+const hosts = { host: list(host), share_host: flag, redirect_www: flag }
 
 const trigger = fields(
   {
     name: text,
     type: oneOf('http'),
     source: text,
-    methods: list(text),
+    methods: checked(list(text), names => methodList(names.map(name => name.toUpperCase()))),
     ...hosts,
     annotations: ownMap(json(text)),
   },
   'source',
 )
 
-const schedule = fields(
+const scheduleFields = fields(
   {
     cron: text,
     zone: text,
@@ -65,6 +74,16 @@ const schedule = fields(
   },
   'cron',
 )
+
+/** Headers may hold variables, and a stage has only the fields that it changes. */
+const schedule = checked(scheduleFields, ({ headers: _, body: __, ...own }, { field, isStage }) => {
+  const { cron, zone } = own
+  const times = { cron, ...(typeof zone === 'string' && { zone }) }
+  return scheduleError(
+    schedulePrefix + field.replace(/^.*?\bschedules\./, ''),
+    isStage ? times : own,
+  )
+})
 
 type SnakeCase<Name> = Name extends `${infer Head}-${infer Tail}`
   ? `${Head}_${SnakeCase<Tail>}`

@@ -3,7 +3,8 @@
 import { existsSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { basename, dirname, join, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
+import { nameIn } from '../../bundler/any-case.ts'
 import {
   type BuildInputs,
   buildInputsOf,
@@ -16,7 +17,7 @@ import { hashSources } from '../deploy/build/source-hash.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import type { Session } from '../session.ts'
 import { dockerfileOf } from './dockerfile.ts'
-import { isProjectFile } from './find.ts'
+import { isFuncFile, isProjectFile } from './find.ts'
 import type { ProjectFn } from './load.ts'
 import { mapTexts } from './request.ts'
 import { expandVariables, type Variables } from './variables.ts'
@@ -27,10 +28,16 @@ export function imageNameOf({ name, fields }: ProjectFn, registry: string | unde
   return `${prefix}${own}:${fields.version || 'latest'}`
 }
 
+function dockerfileNameOf({ dir, fields }: ProjectFn): string {
+  return fields.dockerfile ?? nameIn(dir, 'Dockerfile')
+}
+
 function recipeOf(fn: ProjectFn): string | undefined {
   if (fn.build !== undefined) return fn.build.recipe
   const has = (name: string) => existsSync(join(fn.dir, name))
-  return fn.fields.dockerfile !== undefined || has('Dockerfile') ? undefined : dockerfileOf(fn, has)
+  return fn.fields.dockerfile !== undefined || has(dockerfileNameOf(fn))
+    ? undefined
+    : dockerfileOf(fn, has)
 }
 
 /** Flags take precedence over fields. */
@@ -62,8 +69,8 @@ export function sourceHashOf(fn: ProjectFn, inputs: BuildInputs): Promise<string
   const isOfProject = (path: string): boolean =>
     fn.build === undefined &&
     isProjectFile(path) &&
-    (basename(path).startsWith('func.') || resolve(dir, path, '..') === resolve(fn.file, '..'))
-  const file = fields.dockerfile ?? 'Dockerfile'
+    (isFuncFile(path) || resolve(dir, path, '..') === resolve(fn.file, '..'))
+  const file = dockerfileNameOf(fn)
   const hasCommands = fields.build !== undefined
   return hashSources({ ...inputs, dir, file, hasCommands }, recipeOf(fn), isOfProject)
 }
@@ -79,8 +86,7 @@ export async function buildImage(
   const recipe = recipeOf(fn)
   const scratch = await mkdtemp(join(tmpdir(), 'fnd-build-'))
   try {
-    const file =
-      recipe === undefined ? (fn.fields.dockerfile ?? 'Dockerfile') : join(scratch, 'Dockerfile')
+    const file = recipe === undefined ? dockerfileNameOf(fn) : join(scratch, 'Dockerfile')
     if (recipe !== undefined) await writeFile(file, recipe)
     const ownName = await buildForServer(session, { ...build, dir: fn.dir, file }, stored)
     return isPushed ? await pushBuild(ownName, build.image, scratch) : ownName

@@ -18,7 +18,13 @@ export async function runTool(
   const [name, ...args] = command
   const file = Bun.which(name)
   if (file === null) throw new CliError('failed', `${name} is required but not installed`)
-  await run(programLaunch(file, args), shown, dir, env, onLine)
+  try {
+    await run(programLaunch(file, args), shown, dir, env, onLine)
+  } catch (error) {
+    // A shell runs a script without a #! line itself. pnpm is one if its install ran no scripts.
+    if ((error as NodeJS.ErrnoException).code !== 'ENOEXEC') throw error
+    await run(programLaunch('/bin/sh', [file, ...args]), shown, dir, env, onLine)
+  }
 }
 
 export function runInShell(line: string, dir: string): Promise<void> {

@@ -31,8 +31,8 @@ const pointers: readonly Pointer[] = [
   },
   {
     words: ['replicas', 'numreplicas', 'instancecount', 'scale', 'formation'],
-    beside: 'min_instances',
-    advice: 'write min_instances, which applies to each node, or processes for workers',
+    beside: 'instances',
+    advice: 'write instances for a web service, or processes for workers',
   },
   {
     words: ['ports', 'expose'],

@@ -47,7 +47,11 @@ function buildFields(stack: Stack, service: Value): Fields | undefined {
   if (build === undefined) return undefined
   const { reading } = stack
   const code = build.get('context')?.path() ?? build.origin.scope.dir
-  const dockerfile = resolve(code, build.textOf('dockerfile') ?? 'Dockerfile')
+  // Like Docker, this accepts the default name in lower case too.
+  const usual = ['Dockerfile', 'dockerfile'].find(
+    name => reading.disk.kindOf(resolve(code, name)) !== 'missing',
+  )
+  const dockerfile = resolve(code, build.textOf('dockerfile') ?? usual ?? 'Dockerfile')
   const needed = build.get('dockerfile_inline') ? code : dockerfile
   if (reading.disk.kindOf(needed) === 'missing') {
     const cause = /^(?:\w+:\/\/|git@)/.test(build.textOf('context') ?? '')

@@ -2,6 +2,7 @@
 
 import { resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
+import { nameIn } from '../../../bundler/any-case.ts'
 import { procfileOf } from '../../../bundler/procfile.ts'
 import { factsOf } from '../../../bundler/service/facts.ts'
 import { asksForFunction, decideMode, type ModeOptions } from '../../../bundler/service/mode.ts'
@@ -56,7 +57,7 @@ export async function chooseDockerfile(
   const isDir = statOf(dir)?.isDirectory() === true
   const exists = (name: string): boolean => isDir && statOf(resolve(dir, name))?.isFile() === true
   if (dockerfile !== undefined) {
-    const name = dockerfile === true ? defaultFile : dockerfile
+    const name = dockerfile === true ? nameIn(dir, defaultFile) : dockerfile
     if (exists(name)) return name
     throw new CliError('usage', `${dir} is not a directory with the file ${name}`, {
       hint: 'name the directory first, and the Dockerfile relative to it',
@@ -65,7 +66,9 @@ export async function chooseDockerfile(
   if (!isDir || start !== undefined || mode === 'static' || asksForFunction(options))
     return undefined
   const last = await findLast()
-  const file = [last?.file ?? defaultFile, defaultFile].find(exists)
+  const file = [last?.file, nameIn(dir, defaultFile)].find(
+    name => name !== undefined && exists(name),
+  )
   if (file === undefined || (last !== undefined && mode === undefined)) return file
   if (!build && !runsWithoutImage(dir, options)) return file
   onUnused()

@@ -213,12 +213,11 @@ export async function prepareDeploy(
   // dirty.
   const commits = [await gitCommitOf(source, session.host.env)]
   if (options.build && dirs.length === 0) {
-    await (await import('../build/scripts.ts')).buildProject(
-      session,
-      path ?? '.',
-      configOf(options),
-      options.platforms,
-    )
+    await (await import('../build/scripts.ts')).buildProject(session, path ?? '.', {
+      config: configOf(options),
+      start: options.start,
+      platforms: options.platforms,
+    })
   }
   // A build changes the watched files, so it runs only once.
   let build = options.build === true
@@ -262,7 +261,9 @@ async function projectsToDeploy(
   const dirs = await projectsAt(path)
   // With a start command, a file such as config/app.yaml is data of the service.
   const isWhole = start !== undefined || mode === 'service' || mode === 'static'
-  return isWhole && !dirs.includes(path ?? '.') && !/\.(?:ya?ml|json)$/.test(path ?? '') ? [] : dirs
+  return isWhole && !dirs.includes(path ?? '.') && !/\.(?:ya?ml|json)$/i.test(path ?? '')
+    ? []
+    : dirs
 }
 
 function checkSingleUse(path: string | undefined, options: DeployOptions): void {

@@ -1,6 +1,7 @@
 import { lstatSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
+import { spellingsIn } from '../../../bundler/any-case.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { appNameFor } from './app-name.ts'
 
@@ -34,7 +35,9 @@ async function init(session: Session, name: string, dir: string): Promise<void> 
   const { name: app, warning } = appNameFor(basename(resolve(dir)))
   const template = make(app)
   const exists = (file: string) => lstatSync(join(dir, file), { throwIfNoEntry: false })
-  const taken = [...Object.keys(template.files), 'app.yml', 'func.yaml'].filter(exists)
+  const taken = [...Object.keys(template.files), 'app.yml', 'func.yaml'].flatMap(name =>
+    exists(name) ? name : spellingsIn(dir, [name]),
+  )
   if (taken.length > 0) {
     throw new CliError('usage', `${resolve(dir)} already has ${taken.join(', ')}`, {
       hint: `nothing was written; name a new directory: fnd init ${name} <dir>`,

@@ -25,6 +25,22 @@ export function isExec(word = ''): boolean {
   return /^(?:exec|x|dlx)$/.test(word)
 }
 
+/** Whether the command chooses packages of a workspace, and does not just run where it is. */
+export function selectsPackages({ options }: Request): boolean {
+  return (options.all ?? options.filter ?? options.root) !== undefined
+}
+
+/** The name of the script or program that the command runs, followed by its arguments. */
+export function targetOf({ words }: Request): readonly string[] {
+  const [verb = '', ...rest] = words
+  return /^run/.test(verb) || isExec(verb) ? rest : words
+}
+
+/** Undefined if the command runs a program. */
+export function scriptNameOf(request: Request): string | undefined {
+  return isExec(request.words[0]) ? undefined : targetOf(request)[0]
+}
+
 /** The spellings of each option. Yarn writes some of them as commands. */
 function optionsOf(tool: string): Record<'withValue' | 'switches', [Option, string][]> {
   const withValue: [Option, string][] = [

@@ -6,18 +6,24 @@
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { npmVariables } from '../../../model/manifests/service.ts'
-import { isExec, parseArguments, Refusal, type Request } from './arguments.ts'
+import {
+  isExec,
+  parseArguments,
+  Refusal,
+  type Request,
+  selectsPackages,
+  targetOf,
+} from './arguments.ts'
 import { inOrder, type Package, packageAt, selectedPackages, upFrom } from './workspaces.ts'
 
 function commandOf(request: Request): string {
   const { tool, options, words } = request
-  const [verb = '', ...rest] = words
-  const isProgram = isExec(verb)
-  const [name = '', ...extra] = /^run/.test(verb) || isProgram ? rest : words
+  const isProgram = isExec(words[0])
+  const [name = '', ...extra] = targetOf(request)
   const start = resolve(options.dir?.at(-1) ?? '.')
   const own = upFrom(start).map(packageAt).find(Boolean) ?? { dir: start, json: {} }
-  const isMany = (options.all ?? options.filter ?? options.root) !== undefined
-  const packages = isMany ? selectedPackages(request, own) : [own]
+  const isMany = selectsPackages(request)
+  const packages = isMany ? selectedPackages(request, own, '.') : [own]
   const skipsMissing = options.optional || (tool === 'pnpm' && (options.all || packages.length > 1))
   const linesOf = (one: Package): string[] => {
     const script = isProgram ? undefined : scriptLines(tool, one, name, extra)

@@ -1,7 +1,7 @@
 /** Finds the packages in which a package manager runs a script. */
 
 import { existsSync, readFileSync } from 'node:fs'
-import { dirname, join, resolve } from 'node:path'
+import { dirname, join, posix, resolve, sep } from 'node:path'
 import { lenientTextOf } from '../../../base/text.ts'
 import { Refusal, type Request } from './arguments.ts'
 
@@ -10,7 +10,8 @@ export interface Package {
   readonly json: Readonly<Record<string, unknown>>
 }
 
-export function selectedPackages({ tool, options }: Request, own: Package): Package[] {
+/** The command was started in `cwd`. Throws `Refusal`. */
+export function selectedPackages({ tool, options }: Request, own: Package, cwd: string): Package[] {
   const [root = own, ...members] = workspacesOf(own)
   const all = [root, ...members]
   const matches = (one: Package, selector: string): boolean => {
@@ -23,8 +24,15 @@ export function selectedPackages({ tool, options }: Request, own: Package): Pack
     }
     const name = String(one.json.name)
     const names = tool === 'pnpm' ? [name, name.replace(/^@.*\//, '')] : [name]
-    const path = resolve(options.dir?.at(-1) ?? '.', selector.replace(/^\{([^,]*)\}$/, '$1'))
-    const isInPath = new Bun.Glob(tool === 'npm' ? `${path}{,/*}` : path).match(one.dir)
+    // A path that was written for the root also works in the directory of a service.
+    const bases = [
+      resolve(cwd, options.dir?.at(-1) ?? '.'),
+      ...(/\w/.test(selector) ? [root.dir] : []),
+    ]
+    const isInPath = bases.some(base => {
+      const path = slashed(resolve(base, selector.replace(/^\{([^,]*)\}$/, '$1')))
+      return new Bun.Glob(tool === 'npm' ? `${path}{,/*}` : path).match(slashed(one.dir))
+    })
     const isNamed = selector === '*' || names.some(text => new Bun.Glob(selector).match(text))
     return isNamed || isInPath
   }
@@ -47,21 +55,33 @@ export function selectedPackages({ tool, options }: Request, own: Package): Pack
 
 /** The root, and then its workspaces. If none are declared, every package below it is one. */
 function workspacesOf(own: Package): Package[] {
-  const patternsAt = (dir: string): string[] | undefined => {
-    const file = join(dir, 'pnpm-workspace.yaml')
-    const declared = existsSync(file)
-      ? Bun.YAML.parse(lenientTextOf(readFileSync(file)))
-      : packageAt(dir)?.json.workspaces
-    return Array.isArray(declared) ? declared : Object(declared).packages
-  }
   const root = upFrom(own.dir).find(patternsAt) ?? own.dir
+  return packagesBelow(root, patternsAt(root) ?? ['*', '*/*', '*/*/*'])
+}
+
+/** The root, and then the workspaces that it declares. Throws `Refusal`. */
+export function declaredWorkspaceAt(root: string): Package[] {
+  return packagesBelow(root, patternsAt(root) ?? [])
+}
+
+function patternsAt(dir: string): string[] | undefined {
+  const file = join(dir, 'pnpm-workspace.yaml')
+  const declared = existsSync(file)
+    ? parseFile(file, Bun.YAML.parse)
+    : packageAt(dir)?.json.workspaces
+  const patterns: unknown = Array.isArray(declared) ? declared : Object(declared).packages
+  return Array.isArray(patterns) ? patterns.map(String) : undefined
+}
+
+function packagesBelow(root: string, patterns: readonly string[]): Package[] {
   const scan = (pattern: string) =>
-    [...new Bun.Glob(join(pattern, 'package.json')).scanSync({ cwd: root, absolute: true })].sort()
-  const patterns = patternsAt(root) ?? ['*', '*/*', '*/*/*']
+    [
+      ...new Bun.Glob(posix.join(pattern, 'package.json')).scanSync({ cwd: root, absolute: true }),
+    ].sort()
   const left = patterns.filter(one => one.startsWith('!')).flatMap(one => scan(one.slice(1)))
   const files = patterns.filter(one => !one.startsWith('!')).flatMap(scan)
   const dirs = files
-    .filter(file => !left.includes(file) && !file.includes('/node_modules/', root.length))
+    .filter(file => !left.includes(file) && !slashed(file).includes('/node_modules/', root.length))
     .map(dirname)
   return [...new Set([root, ...dirs])].map(dir => packageAt(dir) ?? { dir, json: {} })
 }
@@ -73,16 +93,32 @@ export function inOrder(packages: Package[]): Package[][] {
   return [first, ...inOrder(packages.filter(one => !first.includes(one)))]
 }
 
-function dependsOn({ json }: Package, other: Package): boolean {
-  const names = { ...Object(json.dependencies), ...Object(json.devDependencies) }
-  return Object.hasOwn(names, String(other.json.name))
+export function dependsOn({ json }: Package, other: Package): boolean {
+  const name = String(other.json.name)
+  const fields = ['dependencies', 'devDependencies', 'optionalDependencies', 'peerDependencies']
+  return fields
+    .flatMap(field => Object.entries(Object(json[field])))
+    .some(([key, version]) => key === name || String(version).startsWith(`workspace:${name}@`))
 }
 
 export function packageAt(dir: string): Package | undefined {
   const file = `${dir}/package.json`
-  return existsSync(file) ? { dir, json: JSON.parse(lenientTextOf(readFileSync(file))) } : undefined
+  return existsSync(file) ? { dir, json: Object(parseFile(file, JSON.parse)) } : undefined
+}
+
+function parseFile(file: string, parse: (text: string) => unknown): unknown {
+  try {
+    return parse(lenientTextOf(readFileSync(file)))
+  } catch (cause) {
+    throw new Refusal(`cannot read ${file}: ${(cause as Error).message}`, 1)
+  }
+}
+
+/** Patterns have slashes, also in a deploy from Windows. */
+function slashed(path: string): string {
+  return path.replaceAll(sep, '/')
 }
 
 export function upFrom(dir: string): string[] {
-  return dir === '/' ? [dir] : [dir, ...upFrom(dirname(dir))]
+  return dir === dirname(dir) ? [dir] : [dir, ...upFrom(dirname(dir))]
 }
