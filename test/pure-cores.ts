@@ -8,6 +8,7 @@ export const coreFiles = [
   /^src\/store\/queue\/(apply|shares|transaction)\.ts$/,
   /^src\/exec\/(calls\/call|policy|pool\/[\w-]+|start\/(crashes|restarts))\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,
+  /^src\/lb\/(spread|keeper)\.ts$/,
   /^src\/lb\/(placement|process-assignment|cluster-load|load-reporter|autoscale\/hint)\.ts$/,
   /^src\/lb\/rate-limiter\.ts$/,
   /^src\/cluster\/lost-nodes\.ts$/,
