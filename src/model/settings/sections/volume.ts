@@ -103,7 +103,7 @@ export const volume = {
   snapshotEvery: {
     name: 'snapshot-every',
     type: snapshotTimes,
-    defaultText: 'a minute, or an hour in a replica group',
+    defaultText: 'seconds in a cluster, a minute on a single node, an hour in a replica group',
     help: 'time between periodic snapshots of the volume, or a cron expression in UTC',
     note: 'See [Volumes](../topics/volumes.md#choosing-the-interval).',
     restarts: false,
