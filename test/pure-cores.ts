@@ -4,7 +4,7 @@
 export const coreFiles = [
   /^src\/model\/queue\/retry-policy\.ts$/,
   /^src\/raft\/core\//,
-  /^src\/store\/state\/(apply|columns|commands|kinds?|(kinds|deploys)\/[\w-]+|patch)\.ts$/,
+  /^src\/store\/state\/(apply|columns|commands|kinds?|(kinds|deploys|releases)\/[\w-]+|patch)\.ts$/,
   /^src\/store\/queue\/(apply|shares|transaction)\.ts$/,
   /^src\/exec\/(calls\/call|policy|pool\/[\w-]+|start\/(crashes|restarts))\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,
@@ -68,9 +68,8 @@ export const coreHelpers = [
   'src/model/services/finished.ts',
   'src/model/routing/methods.ts',
   'src/model/objects.ts',
-  'src/model/deploys/attempts.ts',
-  'src/model/deploys/combine.ts',
-  'src/model/deploys/record.ts',
+  'src/model/releases/release.ts',
+  'src/model/deploys/mark.ts',
   'src/model/named-volumes/wanted-files.ts',
   'src/model/routing/patterns.ts',
   ...[

@@ -71,7 +71,7 @@ const consoleHelpers = [
   'src/cli/output/terminal-text.ts',
   'src/model/fn-noun.ts',
   'src/model/created-tokens.ts',
-  'src/model/deploys/record-text.ts',
+  'src/model/releases/text.ts',
   'src/model/deploys/rollout-text.ts',
   'src/model/deploys/version-changes.ts',
   'src/offsite/remarks.ts',

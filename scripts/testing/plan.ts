@@ -33,7 +33,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'faults/input',
     'shared/cases',
   ],
-  'api/deploy-records': [
+  'api/releases': [
     'long/failed-deploys',
     'test/deploy/',
     'operator/short-run',

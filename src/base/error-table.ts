@@ -554,7 +554,7 @@ const other = {
 
   // Functions.
   'fn-version-not-found': { status: 404, message: 'There is no such version' },
-  'rollback-impossible': { status: 409, message: 'The last deploy of the app cannot be undone' },
+  'rollback-impossible': { status: 409, message: 'The app cannot go back to that release' },
   'published-port-taken': { status: 409, message: 'The port cannot be published' },
   'secret-not-found': { status: 404, message: 'There is no such secret' },
   'secrets-too-many': {

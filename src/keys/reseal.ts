@@ -24,6 +24,7 @@ export function ownerOf({ table, key }: SealedValue): string {
   switch (table) {
     case 'secrets':
       return ownerOfSecret({ appId: first, fnId: second }, third)
+    case 'release_secrets':
     case 'version_secrets':
       return ownerOfSecret({ appId: third, fnId: first }, fourth)
     case 'deploy_secrets':
@@ -53,6 +54,8 @@ function describe(state: Reads, { table, key: [first = '', second = '', third] }
       return `a former secret of ${state.app(second)?.name}/${state.fn(first)?.name}`
     case 'version_secrets':
       return `a secret of v${second} of ${state.app(third ?? '')?.name}/${state.fn(first)?.name}`
+    case 'release_secrets':
+      return `a secret of a removed service of ${state.app(third ?? '')?.name}`
     case 'deploy_secrets':
       return `a secret of a removed service of ${state.app(second)?.name}`
     case 'registries':

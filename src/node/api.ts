@@ -28,7 +28,6 @@ import { type RecentTrial, singleDeploysApi } from '../api/deploy/single-routes.
 import { makeSnapshotBeforeJobs } from '../api/deploy/snapshots.ts'
 import { treesApi } from '../api/deploy/trees.ts'
 import { WantedFilesControl } from '../api/deploy/wanted-files.ts'
-import { deployRecordsApi } from '../api/deploy-records/routes.ts'
 import { makeUnexpectedErrorHandler } from '../api/errors.ts'
 import { execApi } from '../api/functions/exec.ts'
 import { logsApi } from '../api/functions/logs.ts'
@@ -51,6 +50,7 @@ import { quotaUseApi } from '../api/limits/quota-use.ts'
 import type { AdminPorts } from '../api/listeners/ports.ts'
 import { metricsApi } from '../api/metrics.ts'
 import { projectsApi } from '../api/projects/routes.ts'
+import { releaseHistoryApi } from '../api/releases/routes.ts'
 import { makeApi } from '../api/server.ts'
 import { appsApi } from '../api/v2/apps.ts'
 import { fnsApi } from '../api/v2/fns.ts'
@@ -233,7 +233,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
         snapshotBeforeJobs,
       }),
       versionsApi(admin),
-      deployRecordsApi(admin),
+      releaseHistoryApi(admin),
       rolloutsApi(admin),
       networkApi(admin, deps.access.survey),
       servicesApi(admin, cluster.nodeId, deps.services, exec.listStarts),

@@ -1,6 +1,6 @@
 /** Deploys of a function or a project, with their trial starts and release commands. */
 import { t } from 'elysia'
-import { annotationsSchema, appParams, listOf, optional, wireObject } from './fields.ts'
+import { annotationsSchema, appParams, listOf, optional, recent, wireObject } from './fields.ts'
 import { tcpPortsSchema } from './functions.ts'
 import {
   appSchema,
@@ -180,8 +180,8 @@ const projectBody = wireObject(
       }),
     ),
     is_partial: flag('The deploy has further functions to store after this request.'),
-    files: names("The project's files, for the record of the deploy."),
-    profiles: names('The active profiles, for the record of the deploy.'),
+    files: names("The project's files, for the release."),
+    profiles: names('The active profiles, for the release.'),
     check_required: flag('With `dry_run`: fail if a required variable or secret is missing.'),
     settings_version: t.Optional(
       t.Number({
@@ -226,10 +226,13 @@ const projectSchema = () =>
 
 const rollbackBody = wireObject(
   {
-    deploy: t.Optional(
-      t.Number({ description: 'Fail unless this is the deploy to undo, so that a retry is safe.' }),
+    to: t.Optional(
+      t.Number({
+        description: 'The release. Default: the last that served before the present state.',
+      }),
     ),
-    alone: flag('Undo only the newest deploy, without the failed ones before it.'),
+    deploy: t.Optional(t.Number({ description: 'Fail unless this is the newest number to undo.' })),
+    alone: flag("Go back to before the deploy that has the request's `Fnd-Deploy-Id`."),
     dry_run: flag('Only report the changes.'),
   },
   'The rollback of an app.',
@@ -240,9 +243,8 @@ const rollbackSchema = () =>
   t.Object(
     {
       deploy: deployRecordSchema(),
-      failed_tries: t.Array(deployRecordSchema(), {
-        description: 'The failed deploys right before it, which are undone too. Newest first.',
-      }),
+      to: recent(t.Nullable(t.Number({ description: 'The release. Null if it is held back.' }))),
+      failed_tries: t.Array(deployRecordSchema(), { description: 'Empty, except from 0.9.0.' }),
       changes: t.Array(changeSchema(), { description: '`keep` marks what is not taken back.' }),
       warnings: t.Array(t.String()),
       next: t.Nullable(t.Number({ description: 'The deploy that another rollback would undo.' })),
@@ -345,10 +347,10 @@ export const deployRoutes = {
   }),
   ...group({ tag: 'Apps', isReplicated: true })({
     'POST /fnd/v1/apps/:app_id/rollback': {
-      summary: 'Undo the last deploy of an app',
+      summary: 'Take an app back to an earlier release',
       description:
-        'Applies all changes atomically. No job runs, and data stays as it is. After an attempt ' +
-        'that has left nothing to undo, it changes nothing, and reports the deploy number 0.',
+        'Applies all changes atomically. No job runs, and data stays as it is. If a failed ' +
+        'deploy holds it back, it changes nothing, and reports the deploy number 0.',
       params: appParams,
       body: rollbackBody,
       response: json(rollbackSchema, 'The changes'),

@@ -1,6 +1,14 @@
 /** The versions of a function, and the rollouts that replace one with the next. */
 import { t } from 'elysia'
-import { appParams, configSchema, fnParams, listOf, updatedAtSchema, wireObject } from './fields.ts'
+import {
+  appParams,
+  configSchema,
+  fnParams,
+  listOf,
+  recent,
+  updatedAtSchema,
+  wireObject,
+} from './fields.ts'
 import { group, type Json, json, noBody } from './route.ts'
 
 export const versionSchema = () =>
@@ -38,12 +46,21 @@ export const deployRecordSchema = () =>
   t.Object(
     {
       number: t.Number(),
+      kind: recent(
+        t.UnionEnum(['deploy', 'change', 'rollback', 'restore', 'unfinished', 'record'], {
+          description:
+            'The last two are no releases. `unfinished` stands for the deploys that have failed ' +
+            'or are running, and `record` for a failed or undone deploy or a rollback of 0.9.0.',
+        }),
+      ),
+      served: recent(t.Boolean({ description: 'Its rollouts have succeeded.' })),
+      summary: recent(t.Nullable(t.String({ description: 'Describes a change by hand.' }))),
+      to: recent(t.Nullable(t.Number({ description: 'For a rollback: the release it went to.' }))),
       created_at: updatedAtSchema,
       author: t.String(),
       commit: t.Nullable(t.String({ description: 'The `Fnd-Git-Commit` header of the deploy.' })),
       files: t.Array(t.String(), {
-        description:
-          "Empty if the deploy stored none. The newest record that has any names the project's files.",
+        description: "The newest item that has any names the project's files.",
       }),
       profiles: t.Array(t.String()),
       functions: t.Array(
@@ -61,17 +78,16 @@ export const deployRecordSchema = () =>
         t.Boolean({ description: "The deploy has the request's `Fnd-Deploy-Id`." }),
       ),
       incomplete: t.Boolean({
-        description:
-          'The deploy has not got past one of its steps, such as a job or a trial start.',
+        description: 'The deploy has failed or is still running.',
       }),
       snapshots: t.Array(
         t.Object({ volume_id: t.String(), volume: t.String(), number: t.Number() }),
         { description: 'Taken before its first job or release command.' },
       ),
-      undoes: t.Nullable(t.Number({ description: 'For a rollback: the deploy that it undid.' })),
+      undoes: t.Nullable(t.Number({ description: 'For a rollback: the release that it left.' })),
       undone_by: t.Nullable(t.Number()),
     },
-    { title: 'DeployRecord', description: 'One deploy or rollback of an app.' },
+    { title: 'DeployRecord', description: 'A release of an app, or an unfinished deploy.' },
   )
 export type WireDeployRecord = Json<typeof deployRecordSchema>
 
@@ -170,6 +186,11 @@ const attemptBody = wireObject(
     fns: t.Optional(
       t.Array(t.String(), { description: 'The names of the deployed functions (default: all).' }),
     ),
+    rolls_back: t.Optional(
+      t.Boolean({
+        description: 'The client undoes a failure itself, so no rollback is held back.',
+      }),
+    ),
   },
   'A deploy that begins or has failed.',
 )
@@ -187,7 +208,9 @@ const settledSchema = () =>
         t.Object({
           author: t.String(),
           created_at: updatedAtSchema,
-          changed: t.Boolean({ description: "It has made the function's latest change." }),
+          changed: t.Boolean({
+            description: 'It, or another recent failure, has changed the function.',
+          }),
         }),
       ),
     },
@@ -198,8 +221,8 @@ export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
   'POST /fnd/v1/deploy-attempts/:app': {
     summary: 'Report that a deploy begins or has failed',
     description:
-      'The next rollback then undoes only what this deploy has stored. Nothing is stored for an ' +
-      'app that does not exist.',
+      'For ten minutes, the next rollback then undoes only what failed deploys have stored. The ' +
+      'deploy saves its release when its success is reported.',
     params: t.Object({ app: t.String() }),
     body: attemptBody,
     response: json(attemptSchema, 'The attempt'),
@@ -207,6 +230,7 @@ export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
   },
   'DELETE /fnd/v1/deploy-attempts/:app/:id': {
     summary: 'Report that a deploy has succeeded',
+    description: 'Send it while the deploy holds its lock.',
     params: t.Object({ app: t.String(), id: t.String() }),
     response: noBody(),
     errors: [503],
@@ -219,7 +243,7 @@ export const versionRoutes = group({ tag: 'Functions', isReplicated: true })({
     errors: [404, 503],
   },
   'GET /fnd/v1/apps/:app_id/deploys': {
-    summary: 'List the deploys of an app',
+    summary: 'List the releases of an app',
     params: appParams,
     response: json(listOf(deployRecordSchema), 'Newest first'),
     errors: [404],

@@ -26,13 +26,13 @@ import { releasesApi } from '../../src/api/deploy/releases.ts'
 import { type RecentTrial, singleDeploysApi } from '../../src/api/deploy/single-routes.ts'
 import { treesApi } from '../../src/api/deploy/trees.ts'
 import { WantedFilesControl } from '../../src/api/deploy/wanted-files.ts'
-import { deployRecordsApi } from '../../src/api/deploy-records/routes.ts'
 import { redisApi } from '../../src/api/functions/redis.ts'
 import { rolloutsApi } from '../../src/api/functions/rollouts.ts'
 import { secretsApi } from '../../src/api/functions/secrets.ts'
 import { versionsApi } from '../../src/api/functions/versions.ts'
 import type { RouteHandlers } from '../../src/api/handlers.ts'
 import { projectsApi } from '../../src/api/projects/routes.ts'
+import { releaseHistoryApi } from '../../src/api/releases/routes.ts'
 import { rulesWith } from '../../src/api/rules/list.ts'
 import { makeApi } from '../../src/api/server.ts'
 import { appsApi } from '../../src/api/v2/apps.ts'
@@ -133,7 +133,7 @@ const storeFeatures = [
   triggersApi,
   singleDeploysApi,
   projectsApi,
-  deployRecordsApi,
+  releaseHistoryApi,
   versionsApi,
   rolloutsApi,
   secretsApi,

@@ -7,7 +7,7 @@ import { FndError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Config } from '../../config/config.ts'
 import { deployAgeHeader, includesRole, type Role } from '../../model/access.ts'
-import type { DeployMark } from '../../model/deploys/record.ts'
+import type { DeployMark } from '../../model/deploys/mark.ts'
 import { storedHashesOf } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
 import {
@@ -90,7 +90,7 @@ export class AdminRequest {
   readonly rule: Rule
   /** The body is added once it is parsed. */
   parts: RequestParts
-  /** While this is set, the request's changes go into the record of a deploy. */
+  /** While this is set, the request's changes are a part of a deploy or a rollback. */
   deployMark: DeployMark | undefined
   readonly rollouts: RequestRollouts
   readonly #deps: AdminRequestDeps
@@ -288,7 +288,7 @@ export class AdminRequest {
     return { ok: true, object: state.fn(String(given.id)) ?? null }
   }
 
-  /** Writes to the record of a deploy without changing its app. */
+  /** Notes the progress of a deploy without changing its app. */
   proposeMark(deploy: DeployMark): Promise<Outcome> {
     const lockId = deployIdOf(this.parts.request)
     return this.#deps.state.propose({ type: 'deploy.record', deploy, ...(lockId && { lockId }) })

@@ -14,7 +14,6 @@ import type { ProjectInput, ReleaseEvent } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
 import { type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import { missingNodesHeader } from '../cluster/queried-nodes.ts'
-import { recordAttempt, recordCompletion, recordJob } from '../deploy-records/marks.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
@@ -26,6 +25,7 @@ import {
   enableRedis,
   type ProjectsApiDeps,
 } from '../projects/routes.ts'
+import { noteCompletion, noteDeploy } from '../releases/marks.ts'
 import { deployIdOf } from './deploy-id.ts'
 import { lockRequestOf } from './locks.ts'
 import { projectOf } from './single-routes.ts'
@@ -138,7 +138,8 @@ async function runUnderLock(
   const run = async (lost: AbortSignal): Promise<void> => {
     const plan = makePlan()
     const own = withAdminRequest(deps, request)
-    if (jobs) await recordJob(own, app)
+    const noteJob = () => noteDeploy(own, app, { isAttempt: true, hasJobs: true })
+    if (jobs) await noteJob()
     await deps.snapshotBeforeJobs(own, app, notice => {
       own.adminRequest.addNotice(notice)
       for (const one of own.adminRequest.takeNoticesForStream())
@@ -153,7 +154,7 @@ async function runUnderLock(
       // A failure is recorded again, because another job may have ended the attempt meanwhile.
       const isDone = end.event === 'done' && !ended.aborted
       // The client needs the job's result, even if the record cannot be written.
-      await (isDone ? recordCompletion(own, jobs) : recordJob(own, app)).catch(ignoreOperational)
+      await (isDone ? noteCompletion(own, jobs) : noteJob()).catch(ignoreOperational)
     }
     writer.write(end)
     if (id === undefined && end.event === 'done')
@@ -186,7 +187,7 @@ export function releasesApi(
     if (names.length === 0) return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
     announceRestarts(own, draft)
     if (draft.redis === 'enable') await enableRedis(own, draft)
-    await recordAttempt(own, input.name)
+    await noteDeploy(own, input.name, { isAttempt: true })
     // The state may change while this deploy waits for the lock.
     const makePlan = (): ReleasePlan => {
       const { app, fns, commands, renamed } = new Plan(own, draft.input)

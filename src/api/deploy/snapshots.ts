@@ -8,10 +8,10 @@ import { appOfVolume } from '../../model/volumes/volume.ts'
 import { type Notice, notice } from '../../model/warnings/notices.ts'
 import type { LazyVolumes } from '../../volumes/lazy-volumes.ts'
 import type { WithAdminRequest } from '../admin.ts'
-import { attachSnapshots, findDeployRecord } from '../deploy-records/marks.ts'
-import { changesDatabaseImage } from '../deploy-records/version-switch.ts'
 import type { CommitDeps } from '../projects/commit.ts'
 import type { Plan } from '../projects/plan.ts'
+import { findOwnDeploy, noteDeploy } from '../releases/marks.ts'
+import { changesDatabaseImage } from '../releases/version-switch.ts'
 
 type Deps = WithAdminRequest<Pick<CommitDeps, 'state' | 'clock' | 'ids' | 'readBarrier'>>
 type Volumes = Pick<LazyVolumes, 'operations'>
@@ -55,7 +55,7 @@ async function takeOnce(volumes: Volumes, deps: Deps, app: string, report: Repor
   const { state, readBarrier } = deps
   const areTaken = async (): Promise<boolean> => {
     await readBarrier.linearize()
-    return findDeployRecord(deps, app)?.snapshots !== undefined
+    return findOwnDeploy(deps, app)?.snapshots !== undefined
   }
   if (await areTaken()) return
   const own = state.volumes().filter(({ name }) => appOfVolume(name) === app)
@@ -74,7 +74,7 @@ async function takeOnce(volumes: Volumes, deps: Deps, app: string, report: Repor
   if (list !== '') report(notice('snapshots-taken', `saved the data first: ${list}`))
   for (const { name, failure } of outcomes)
     if (failure !== undefined) report(failureNotice(`a snapshot of ${name}`, failure.message))
-  await attachSnapshots(deps, app, snapshots)
+  await noteDeploy(deps, app, { snapshots })
 }
 
 function failureNotice(missing: string, reason: string): Notice {

@@ -6,23 +6,21 @@
 import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
-import { combineChanges } from '../../model/deploys/combine.ts'
-import { type DeployMark, type DeployRecord, findOwnRecord } from '../../model/deploys/record.ts'
-import { type Rollout, served } from '../../model/deploys/rollout.ts'
+import { type DeployMark, isSameDeploy } from '../../model/deploys/mark.ts'
+import type { Rollout } from '../../model/deploys/rollout.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import {
   areSame,
   fileSourcesOf,
   filesAfterChange,
   filesAfterFailure,
-  filesAfterRollback,
   includesAll,
   type RestartRequest,
   restartRequestOf,
   type WantedFiles,
   withRestart,
 } from '../../model/named-volumes/wanted-files.ts'
-import type { App, Fn } from '../../model/objects.ts'
+import type { Fn } from '../../model/objects.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { volumeSettings } from '../../model/volumes/volume-settings.ts'
 import { notice } from '../../model/warnings/notices.ts'
@@ -35,7 +33,6 @@ import type { AwaitedFiles } from '../../volumes/sync/waiter.ts'
 import type { ProjectInput } from '../../wire/deploys.ts'
 import type { AdminRequest } from '../access/admin-request.ts'
 import { describeCommand } from '../access/summary.ts'
-import type { RollbackPlan } from '../deploy-records/rollback-plan.ts'
 import { planFiles, planVolumes } from '../projects/volumes.ts'
 
 type Cluster = Pick<ClusterParts, 'store' | 'state' | 'clock'> & {
@@ -78,41 +75,6 @@ export class WantedFilesControl {
     return [{ type: 'files.set', appId: fn.appId, sources }]
   }
 
-  /**
-   * Adds the step that sets the files back to before these deploys, which are given newest first.
-   * Without saved files, as for a record of 0.8.0, the files follow the services that go back.
-   */
-  completeRollback(
-    app: App,
-    undone: readonly DeployRecord[],
-    { commands, keptSwitches }: Pick<RollbackPlan, 'commands' | 'keptSwitches'>,
-  ): readonly ObjectCommand[] {
-    const { state } = this.#cluster
-    const appId = app.id
-    const saved = undone.map(record => state.filesBeforeDeploy(appId, record))
-    const at = saved.findLastIndex(Boolean)
-    const former = saved[at]
-    if (former === undefined) return commands
-    const reverted = undone.flatMap(one => one.changed).filter(one => !keptSwitches.includes(one))
-    const switched = this.#fnsOf(appId)
-      .filter(fn => !runsOnce(fn) && !reverted.includes(fn.name))
-      .filter(fn => state.currentVersion(fn).number !== undone[at]?.versions[fn.name])
-    const changes = undone.map(({ number }) => state.deployChanges(appId, number))
-    const versionAtSave = (name: string): number | undefined =>
-      changes[at]?.fns.find(one => one.before?.fn.name === name)?.before?.version ??
-      undone[at]?.versions[name]
-    // A service may go back to a version that it was switched to between two of these deploys.
-    const switchedBetween = combineChanges(changes)
-      .fns.flatMap(({ before }) => before ?? [])
-      .filter(({ fn, version }) => version !== versionAtSave(fn.name))
-      .map(recorded => served({ app, ...recorded }).fn)
-    const sources = switchedBetween.reduce<WantedFiles>(
-      (files, fn) => filesAfterChange(files, undefined, fn),
-      filesAfterRollback(state.wantedFiles(appId), former, switched),
-    )
-    return [...commands, ...this.planRollback(appId, sources)]
-  }
-
   /** Gives the folders that these jobs mount the files of the deploy in `input`. */
   async storeForJobs(
     adminRequest: AdminRequest,
@@ -148,8 +110,9 @@ export class WantedFilesControl {
     if (lockId !== undefined && (state.deployLock(app.name)?.id ?? lockId) !== lockId)
       return undefined
     const stored = this.#fnsOf(app.id)
-    const records = state.deployRecords(app.id)
-    const record = mark ? findOwnRecord(records, mark) : records.find(({ id }) => id === lockId)
+    const record = state
+      .openDeploys(app)
+      .find(one => (mark ? isSameDeploy(one, mark) : one.id === lockId))
     const former = record && state.filesBeforeDeploy(app.id, record)
     const jobs = fns.filter(runsOnce).map(({ name }) => name)
     const before = state.wantedFiles(app.id)
@@ -169,8 +132,8 @@ export class WantedFilesControl {
   findUnfinished({ app: name, id }: Pick<DeployLock, 'app' | 'id'>): ReleasePlan | undefined {
     const { state, store } = this.#cluster
     const app = store.routes.appByName(name)
-    const [last] = app ? state.deployRecords(app.id) : []
-    if (app === undefined || last?.id !== id || !last.isAttempt || !last.hasJobs) return undefined
+    const last = app && state.openDeploys(app).find(one => one.id === id)
+    if (app === undefined || !last?.isAttempt || !last.hasJobs) return undefined
     return state.filesBeforeDeploy(app.id, last) && { app, fns: this.#fnsOf(app.id) }
   }
 

@@ -18,14 +18,14 @@ import {
 import type { WireVersion } from '../../wire/versions.ts'
 import { type AdminDeps, publicBase, requireFn } from '../admin.ts'
 import type { WantedFilesDeps } from '../deploy/wanted-files.ts'
+import type { RouteHandlers } from '../handlers.ts'
+import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
 import {
   differingSecrets,
   olderImageWarning,
   secretNamesStepOf,
   secretsStepOf,
-} from '../deploy-records/version-switch.ts'
-import type { RouteHandlers } from '../handlers.ts'
-import { jsonResponse, shownPath, timeText } from '../objects/json.ts'
+} from '../releases/version-switch.ts'
 
 export type VersionDeps = AdminDeps &
   WantedFilesDeps & {

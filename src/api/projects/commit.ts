@@ -9,11 +9,11 @@ import { contentOf, currentOf, type Version } from '../../store/state/kinds/vers
 import type { ProjectChange, WireDeploy } from '../../wire/deploys.ts'
 import { publicBase, type WithAdminRequest } from '../admin.ts'
 import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
-import { markRequest, recordCompletion, recordSources } from '../deploy-records/marks.ts'
 import { changeRedis, type RedisDeps } from '../functions/redis.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
 import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
 import { appToWire, fnToWire, triggerToWire } from '../objects/json.ts'
+import { markRequest, noteCompletion } from '../releases/marks.ts'
 import { findDownMembers, otherMembersOf } from './members.ts'
 import { type NewIds, Plan } from './plan.ts'
 import { checkRealStarts, type RealStartDeps } from './real-starts.ts'
@@ -60,8 +60,6 @@ export async function commitProject(
   const down = await findDownMembers(deps, input.name)
   const sinceMs = performance.now()
   const plan = await proposePlan(deps, () => new Plan(deps, input, { servesHttp, ids, trials }))
-  await recordSources(deps, input)
-  await recordCompletion(deps, input)
   await deps.wantedFiles.waitForStep(deps.adminRequest, plan.fns)
   await addNewSubfolders(deps, plan.fns)
   if (plan.redis && plan.redis !== 'enable') await changeRedis(deps, plan.redis, plan.app.id)
@@ -82,6 +80,8 @@ export async function commitProject(
   }
   const last =
     withHttp.length > 0 ? await proposePlan(deps, () => new Plan(deps, part, known)) : undefined
+  const hasFailed = error ?? plan.fns.some(({ id }) => deps.state.rollout(id)?.failure)
+  if (!hasFailed) await noteCompletion(deps, input)
 
   // The client checks unchanged services too: a deploy that is repeated after a failure changes
   // nothing, and must fail as well.

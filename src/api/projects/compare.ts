@@ -12,6 +12,7 @@ import { allowedHostOf, allowHostSetting } from '../../model/network/host-access
 import { allowedPortsSetting, publishSetting } from '../../model/network/published-ports.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
+import { retiredMarker } from '../../model/releases/release.ts'
 import { needsNodeMarker } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { sharedPortMarker, tcpOnlySetting } from '../../model/services/visitors.ts'
@@ -74,6 +75,7 @@ const unlistedKeys = [
   serviceNamesMarker,
   needsNodeMarker,
   sharedPortMarker,
+  retiredMarker,
 ]
 
 /** Shows the values of the network settings, which are not secret and which a reviewer needs. */

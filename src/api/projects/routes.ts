@@ -19,12 +19,12 @@ import { appOf, type WithAdminRequest, withAdminRequest } from '../admin.ts'
 import { type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
 import { waitForOtherDeploy } from '../deploy/locks.ts'
 import { needsEarlySnapshots, type SnapshotBeforeJobs } from '../deploy/snapshots.ts'
-import { markRequest, recordAttempt } from '../deploy-records/marks.ts'
 import { errorResponseTo } from '../errors.ts'
 import { changeRedis, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
+import { markRequest, noteDeploy } from '../releases/marks.ts'
 import { checkAliases } from '../rules/aliases.ts'
 import { checkNames, checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
@@ -79,7 +79,7 @@ export function projectsApi(
       if (body.service_names) await shared.announceNames(draft.app.id, body.service_names)
       const tried = await runTrialStarts(deps, draft, request.signal).catch(async error => {
         // The client needs the reason of the failed start, even if the record cannot be written.
-        await recordAttempt(deps, body.name).catch(ignoreOperational)
+        await noteDeploy(deps, body.name, { isAttempt: true }).catch(ignoreOperational)
         throw error
       })
       if (needsEarlySnapshots(deps, draft)) {

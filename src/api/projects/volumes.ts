@@ -9,6 +9,7 @@ import {
   type Service,
 } from '../../model/named-volumes/wanted-files.ts'
 import type { Annotations, Fn } from '../../model/objects.ts'
+import { retiredMarker } from '../../model/releases/release.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { namedMounts } from '../../model/settings/container-setting-types.ts'
 import { functionSettings } from '../../model/settings/function-settings.ts'
@@ -131,6 +132,7 @@ export function findRenamed(
 export function retirementOf({ id }: Fn, atMs: number): ObjectCommand {
   const annotations = {
     [stoppedSetting]: String(atMs),
+    [retiredMarker]: String(atMs),
     [namedVolumesSetting]: '""',
     [keepImageVolumesSetting]: '""',
     [annotationKeyOf(functionSettings.service.aliases)]: '""',

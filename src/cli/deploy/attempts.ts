@@ -1,7 +1,7 @@
 /**
- * Tells the server when a deploy begins and how it ends, so that a rollback after any failure
- * leaves the last good release alone. The beginning is reported ahead, because a command that is
- * killed can report nothing.
+ * Tells the server when a deploy begins and how it ends, so that only a success saves a release,
+ * and a rollback after a failure leaves the last good one alone. The beginning is reported ahead,
+ * because a command that is killed can report nothing.
  */
 
 import { CliError } from '../../base/cli-error.ts'
@@ -52,7 +52,7 @@ export class DeployAttempts {
     await this.#report(app, attempt)
   }
 
-  /** The ID that the deploy's lock must have, which connects the attempt with its record. */
+  /** The ID that the deploy's lock must have, which connects the attempt with its changes. */
   idOf(app: string): string | undefined {
     const attempt = this.#open.get(app)
     return attempt?.mayBeStored ? attempt.id : undefined
@@ -76,7 +76,7 @@ export class DeployAttempts {
     }
   }
 
-  /** Ends the attempts of all apps, or of one, so that the next rollback does not stop at them. */
+  /** Ends the attempts of all apps, or of one, which saves a release if the lock is held. */
   async end(apps = [...this.#open.keys()]): Promise<void> {
     const { client, terminal } = this.#session
     for (const app of apps) {
@@ -89,7 +89,9 @@ export class DeployAttempts {
         ),
       )
       if (problem !== undefined)
-        terminal.note(`warning: ${app} may list this deploy as failed: ${problem.message}`)
+        terminal.note(
+          `warning: ${app} may not have saved this deploy as a release: ${problem.message}`,
+        )
     }
   }
 
@@ -104,7 +106,11 @@ export class DeployAttempts {
   }
 
   async #report(app: string, attempt: Attempt): Promise<void> {
-    const body = { id: attempt.id, fns: attempt.functions }
+    const body = {
+      id: attempt.id,
+      fns: attempt.functions,
+      rolls_back: this.#flags.rollbackOnFailure,
+    }
     const problem = await problemOf(async signal => {
       const { client } = this.#session
       const input = { app, body, signal }

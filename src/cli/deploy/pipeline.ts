@@ -71,7 +71,7 @@ async function storeUnderLock(
   const { deployAttempts: attempts } = options
   const run = async (): Promise<[Target, DeployResult]> => {
     const [target, fns] = await replanIfChanged(session, first, uploaded, options)
-    // Without a lock, the server could not tell which record belongs to the attempt.
+    // Without a lock, the server could not tell which changes belong to the attempt.
     if (session.client.deployId === undefined) await attempts?.end([name])
     if (attempts !== undefined) attempts.hasBegunStoring = true
     const storing = store(session, target, fns, options)

@@ -1,11 +1,12 @@
 /** `fnd deploy --rollback-on-failure`. */
 
 import { CliError } from '../../base/cli-error.ts'
+import { nothingBeforeText } from '../../model/releases/text.ts'
 import { findApp } from '../objects.ts'
 import { printable } from '../output/terminal-text.ts'
 import { Session } from '../session.ts'
-import { undoAlone } from './commands/app-history.ts'
-import { isFirstDeploy } from './first-deploy.ts'
+import { undoOwnDeploy } from './commands/app-history.ts'
+import { noteHowToUndo } from './report/undo.ts'
 import type { DeployOptions } from './types.ts'
 
 export function checkRollbackOnFailure({ flags }: Session, options: DeployOptions): void {
@@ -17,9 +18,9 @@ export function checkRollbackOnFailure({ flags }: Session, options: DeployOption
 }
 
 /**
- * Undoes what the failed deploy has stored. The caller must still hold the deploy lock. A failure
- * is only printed, because the command ends with the deploy's own error. Returns whether a rollback
- * has been made.
+ * Goes back to the release before the failed deploy. The caller must still hold the deploy lock.
+ * A failure is only printed, because the command ends with the deploy's own error. Returns whether
+ * a rollback has been made.
  */
 export async function rollBackOwnDeploy(given: Session, name: string): Promise<boolean> {
   const session = new Session(given.host, { ...given.flags, yes: true, check: true })
@@ -37,16 +38,17 @@ export async function rollBackOwnDeploy(given: Session, name: string): Promise<b
     const records =
       app && (await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }))
     const own = records?.items.find(one => one.is_own)
-    if (app === undefined || own === undefined) terminal.note(unchangedText(name))
-    else if (await isFirstDeploy(session, app.id, own)) terminal.note(firstText(name))
-    else {
-      terminal.note(await undoAlone(session, app, own.number))
-      return own.app_changed || own.functions.some(({ changed }) => changed)
+    if (app !== undefined && (own?.app_changed || own?.functions.some(({ changed }) => changed))) {
+      terminal.note(await undoOwnDeploy(session, app, own.number))
+      return true
     }
+    terminal.note(unchangedText(name))
+    await noteHowToUndo(session, name)
   } catch (error) {
     if (!(error instanceof CliError)) throw error
     const lines = [`warning: the rollback of ${name} has failed: ${error.message}`, error.hint]
-    terminal.note(lines.filter(Boolean).join('\n').split('\n').map(printable).join('\n'))
+    const text = lines.filter(Boolean).join('\n').split('\n').map(printable).join('\n')
+    terminal.note(error.message.includes(nothingBeforeText) ? firstText(name) : text)
   }
   return false
 }

@@ -206,22 +206,6 @@ export function filesAfterFailure(
   return [...former.filter(goesBack), ...wanted.filter(one => !goesBack(one))]
 }
 
-/**
- * Goes back to the `former` files. The `staying` services have switched to another version since,
- * which the rollback leaves alone, and so they keep their files.
- */
-export function filesAfterRollback(
-  wanted: WantedFiles,
-  former: WantedFiles,
-  staying: readonly Service[],
-): FileSource[] {
-  const own = staying.flatMap(fileSourcesOf)
-  const switched = wanted.filter(one => includesAll(own, [one]) && !includesAll(former, [one]))
-  const isReplaced = (source: FileSource): boolean =>
-    switched.some(one => one.service === source.service && isSamePlace(one, source))
-  return [...switched, ...former.filter(source => !isReplaced(source))]
-}
-
 /** Replaces any earlier request, which must not restart a service on the files of a later deploy. */
 export function withRestart(
   wanted: WantedFiles,

@@ -117,6 +117,14 @@ function mend(db: Database, { table, key, keyColumns, row }: DamagedRow): void {
   // A rollback must neither undo half of a deploy nor skip one. The key contains the app's ID.
   if (['deploy_records', 'deploy_changes', 'deploy_secrets'].includes(table))
     db.run('DELETE FROM deploy_records WHERE instr(?, app_id) > 0', [key])
+  // Releases must be whole, and the next one must match the app. Its next change begins them anew.
+  if (/^(?:apps|fns|triggers|versions|version_secrets|release_\w+)$/.test(table)) {
+    const sql = 'SELECT DISTINCT app_id FROM release_objects WHERE instr(?, id) > 0'
+    const owners = db.query<Row, [string]>(sql).all(key)
+    for (const appId of [row?.app_id ?? '', ...owners.map(one => one.app_id ?? '')])
+      for (const own of ['releases', 'release_objects', 'release_secrets'])
+        db.run(`DELETE FROM ${own} WHERE app_id = ?`, [appId])
+  }
   // The versions of a function refer to each other. Without any, it is at version 1.
   if (table === 'versions' || table === 'version_secrets') {
     const fnId = keyPart('fn_id')

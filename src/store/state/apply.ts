@@ -20,6 +20,7 @@ import { usesReplacedKey } from './kinds/sealed-commands.ts'
 import { isTokenValid } from './kinds/tokens.ts'
 import { deployFn, isDeploy, mayReachRollout, updateRollout } from './kinds/versions.ts'
 import { type RowCommand, ruleOf } from './kinds.ts'
+import { prepareReleases } from './releases/tracker.ts'
 import type { Tx } from './rows.ts'
 
 export function apply(tx: Tx, command: Command, writer: AuditWriter): Applied {
@@ -27,16 +28,18 @@ export function apply(tx: Tx, command: Command, writer: AuditWriter): Applied {
   if (lockId !== undefined && !isLockHeld(tx, lockId)) return conflict('deploy-lock-lost')
   const changeRollouts = prepareRolloutChanges(tx, command)
   const recordDeploy = prepareDeployRecord(tx, command)
+  const updateReleases = prepareReleases(tx, command)
   const updateWantedFiles = prepareWantedFiles(tx, command)
   const notePublicVersions = preparePublicVersions(tx, command)
   const applied =
     audit === undefined ? applyChange(tx, command) : applyAudited(tx, command, audit, writer)
   if (!applied.outcome.ok) return applied
   recordDeploy?.()
-  const ofRollouts = changeRollouts?.()
+  const ofRollouts = changeRollouts?.() ?? []
   updateWantedFiles?.()
   notePublicVersions?.()
-  return ofRollouts ? { ...applied, changes: [...applied.changes, ...ofRollouts] } : applied
+  const added = [...ofRollouts, ...(updateReleases?.(applied.changes) ?? [])]
+  return added.length > 0 ? { ...applied, changes: [...applied.changes, ...added] } : applied
 }
 
 function prepareRolloutChanges(tx: Tx, command: Command): (() => Change[]) | undefined {

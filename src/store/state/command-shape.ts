@@ -5,7 +5,7 @@
  */
 
 import * as is from '../../base/shape.ts'
-import { isDeployMark } from '../../model/deploys/record.ts'
+import { isDeployMark } from '../../model/deploys/mark.ts'
 import type { Command } from './commands.ts'
 import { isAudit } from './kinds/audit.ts'
 import { isRolloutStart } from './kinds/rollouts.ts'

@@ -1,4 +1,4 @@
-import type { DeployMark } from '../../model/deploys/record.ts'
+import type { DeployMark } from '../../model/deploys/mark.ts'
 import type { AppCommand } from './kinds/apps.ts'
 import type { Audit } from './kinds/audit.ts'
 import type { FnCommand } from './kinds/fns.ts'

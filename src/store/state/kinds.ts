@@ -1,7 +1,6 @@
 /** Every kind of row. Tables, commands and queries of the state are derived from this list. */
 
 import type { DamagePolicy } from './damage-policy.ts'
-import { deployAttempts } from './deploys/attempts.ts'
 import { deployRecords } from './deploys/records.ts'
 import { versionSecrets } from './deploys/version-secrets.ts'
 import type { CommandOf, Kind, Rule } from './kind.ts'
@@ -36,6 +35,7 @@ import { versions } from './kinds/versions.ts'
 import { volumes } from './kinds/volumes.ts'
 import { wantedFiles } from './kinds/wanted-files.ts'
 import { webhook } from './kinds/webhook.ts'
+import { releases } from './releases/kind.ts'
 import type { Rows } from './rows.ts'
 
 const kinds = [
@@ -70,7 +70,7 @@ const kinds = [
   webhook,
   offsite,
   deployRecords,
-  deployAttempts,
+  releases,
   versionSecrets,
   wantedFiles,
 ] as const satisfies readonly Kind[]

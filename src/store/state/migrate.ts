@@ -1,21 +1,22 @@
 /**
  * Raises the cluster's version, and applies `migrations.ts` to apps and functions. Only annotations
- * change, so no timestamp, version, deploy record or rollout results. The copies in rollouts and
- * deploy records are migrated too, because a rollback brings them back.
+ * change, so no timestamp, version, release or rollout results. The copies in rollouts and
+ * releases are migrated too, because a rollback brings them back.
  */
 
-import type { RecordedChange, RecordedFn } from '../../model/deploys/record.ts'
 import type { Rollout } from '../../model/deploys/rollout.ts'
 import type { App, Fn, Trigger } from '../../model/objects.ts'
+import { releasesSince } from '../../model/releases/release.ts'
 import type { Change } from './applied.ts'
 import { appFrom } from './kinds/apps.ts'
-import { fnFrom } from './kinds/fns.ts'
+import { findFn, fnFrom } from './kinds/fns.ts'
 import { rolloutFrom } from './kinds/rollouts.ts'
 import { triggerFrom } from './kinds/triggers.ts'
 import { withContent } from './kinds/versions.ts'
 import { type Migration, migrations } from './migrations.ts'
 import { mergeAnnotations } from './patch.ts'
-import { clusterVersionOf, type Row, type Tx, text } from './rows.ts'
+import { migrateRecords } from './releases/convert.ts'
+import { clusterVersionOf, number, type Tx, text } from './rows.ts'
 
 /**
  * Every app and function counts as changed, also without a migration, because a default that
@@ -27,6 +28,8 @@ export function raiseClusterVersion(tx: Tx, version: number, list = migrations):
   tx.run('UPDATE meta SET cluster_version = ?', version)
   const due = list.filter(one => one.version > from && one.version <= version)
   const apps = readIntact(tx.all('SELECT * FROM apps ORDER BY id'), appFrom)
+  if (from < releasesSince && version >= releasesSince)
+    readIntact(apps, app => migrateRecords(tx, app))
   const changes = apps.flatMap(app => new AppMigration(tx, due, app).run())
   return [{ kind: 'cluster-version', id: version }, ...changes]
 }
@@ -59,7 +62,7 @@ class AppMigration {
       this.#store('fns', old, fn)
       changes.push({ kind: 'fn', id: fn.id, row: fn }, ...this.#updateRollout(old))
     }
-    if (this.#due.length > 0) this.#updateDeployRecords()
+    if (this.#due.length > 0) this.#updateReleases()
     return changes
   }
 
@@ -85,9 +88,9 @@ class AppMigration {
     return fn
   }
 
-  #migrateRollout(rollout: Rollout, oldFn: Fn, triggers?: readonly Trigger[]): Rollout {
+  #migrateRollout(rollout: Rollout, oldFn: Fn): Rollout {
     const { image, memoryMb, config, annotations } = rollout.previous
-    const served = this.#migrateFn({ ...oldFn, image, memoryMb, config, annotations }, triggers)
+    const served = this.#migrateFn({ ...oldFn, image, memoryMb, config, annotations })
     return { ...rollout, previous: { ...rollout.previous, annotations: served.annotations } }
   }
 
@@ -109,53 +112,33 @@ class AppMigration {
     return [{ kind: 'rollout', id, row: rollout }]
   }
 
-  #updateDeployRecords(): void {
-    const sql = `SELECT * FROM deploy_changes
-      WHERE record_id IN (SELECT id FROM deploy_records WHERE app_id = ?)
-      ORDER BY record_id, kind, object_id`
-    const recorded = readIntact(this.#tx.all(sql, this.#app.id), row => ({
-      key: [text(row, 'record_id'), text(row, 'kind'), text(row, 'object_id')],
+  #updateReleases(): void {
+    const sql = 'SELECT * FROM release_objects WHERE app_id = ? ORDER BY id, since'
+    const objects = readIntact(this.#tx.all(sql, this.#app.id), row => ({
+      key: [text(row, 'id'), number(row, 'since')],
       kind: row.kind,
-      change: JSON.parse(text(row, 'change')),
+      value: JSON.parse(text(row, 'content')),
     }))
-    // A function that a deploy has removed comes back with the triggers that went with it.
-    const removedTriggers: Trigger[] = recorded
-      .filter(({ kind, change }) => kind === 'trigger' && change.before && !change.after)
-      .map(({ change }) => change.before)
-    const update =
-      'UPDATE deploy_changes SET change = ? WHERE record_id = ? AND kind = ? AND object_id = ?'
-    for (const { key, kind, change } of recorded) {
-      if (kind === 'trigger') continue
+    // A function that has been removed comes back with the triggers that went with it.
+    const triggers = objects.filter(({ kind }) => kind === 'trigger').map(({ value }) => value)
+    const triggersOf = ({ id }: Fn): Trigger[] | undefined =>
+      findFn(this.#tx, id) ? undefined : triggers.filter(({ fnId }) => fnId === id)
+    const update = 'UPDATE release_objects SET content = ? WHERE id = ? AND since = ?'
+    for (const { key, kind, value } of objects.filter(one =>
+      /^(?:app|fn)$/.test(String(one.kind)),
+    )) {
       const migrated =
-        kind === 'app'
-          ? mapChange<App>(change, app => this.#migrateApp(app))
-          : mapChange<RecordedFn>(change, fn => this.#migrateRecordedFn(fn, removedTriggers))
+        kind === 'app' ? this.#migrateApp(value) : this.#migrateFn(value, triggersOf(value))
       this.#tx.run(update, JSON.stringify(migrated), ...key)
     }
   }
-
-  #migrateRecordedFn(recorded: RecordedFn, removedTriggers: readonly Trigger[]): RecordedFn {
-    const { fn, rollout } = recorded
-    const exists = this.#oldFns.some(({ id }) => id === fn.id)
-    const triggers = exists ? undefined : removedTriggers.filter(({ fnId }) => fnId === fn.id)
-    return {
-      ...recorded,
-      fn: this.#migrateFn(fn, triggers),
-      rollout: rollout && this.#migrateRollout(rollout, fn, triggers),
-    }
-  }
-}
-
-function mapChange<T>(change: RecordedChange<T>, migrate: (object: T) => T): RecordedChange<T> {
-  const { before, after } = change
-  return { before: before && migrate(before), after: after && migrate(after) }
 }
 
 /**
  * Leaves out rows that are too damaged to parse, so that they cannot block the upgrade. Their
  * checksums report them, and a repair takes the migrated row from a peer.
  */
-function readIntact<T>(rows: readonly Row[], read: (row: Row) => T): T[] {
+function readIntact<R, T>(rows: readonly R[], read: (row: R) => T): T[] {
   return rows.flatMap(row => {
     try {
       return [read(row)]

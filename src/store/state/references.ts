@@ -22,11 +22,18 @@ export const referencesSql = `(${[
   ...selectBundles('fn_id, percent', 'versions', 'content', '$.annotations'),
 ].join(' UNION ALL ')})`
 
-const removed = 'deploy_changes WHERE image NOT NULL'
-const ofRemoved = selectBundles('record_id', removed, 'change', '$.before.fn.annotations')
+const removed = `deploy_changes JOIN deploy_records ON id = record_id WHERE image NOT NULL`
+/** The open rows are the same as the present functions and files. */
+const released = `release_objects WHERE until < ${2 ** 31 - 1}`
 
-/** A table of `record_id` and `bundle`, for removed functions that a rollback can bring back. */
-export const removedReferencesSql = `(${ofRemoved.join(' UNION ALL ')})`
+/** A table of `app_id` and `bundle`, for the code and the files that a rollback can bring back. */
+export const releasedReferencesSql = `(${[
+  ...selectBundles('app_id', removed, 'change', '$.before.fn.annotations'),
+  ...selectBundles('app_id', `${released} AND kind = 'fn'`, 'content', '$.annotations'),
+  `SELECT app_id, '${prefix}' || json_extract(value, '$.bundle') FROM
+    (SELECT app_id, content FROM ${released} AND kind = 'files' AND json_valid(content)),
+    json_each(content)`,
+].join(' UNION ALL ')})`
 
 /** A table of `app_id` and `bundle`, for the files that synced volumes have, or can go back to. */
 export const wantedReferencesSql = `(
@@ -35,7 +42,7 @@ export const wantedReferencesSql = `(
 
 /** This query also runs on snapshots. */
 export const imagesSql = `SELECT bundle AS image FROM ${referencesSql} WHERE bundle NOT NULL
-  UNION SELECT bundle FROM ${removedReferencesSql} WHERE bundle NOT NULL
+  UNION SELECT bundle FROM ${releasedReferencesSql} WHERE bundle NOT NULL
   UNION SELECT bundle FROM ${wantedReferencesSql} WHERE bundle NOT NULL`
 
 /** The hashes in the rows of `imagesSql`, sorted. */

@@ -1,5 +1,6 @@
 /** What `fnd rollback` and `--rollback-on-failure` do after a deploy has failed. */
 import { expect, setDefaultTimeout, test } from 'bun:test'
+import type { WireDeployRecord } from '../../../src/wire/versions.ts'
 import { serverOfFile } from '../../api/access/server.ts'
 import type { Files } from '../base-workspace.ts'
 import { InProcessWorkspace } from '../in-process-workspace.ts'
@@ -35,7 +36,7 @@ test.each(earlyFailures)('a failure in %s holds back one rollback', async (_, li
   await using shop = await deployedTwice(fnd, line)
   for (const target of [`${shop.app}/pay`, shop.app]) {
     await shop.fail(files(shop.app))
-    expect(await shop.user.ok(`rollback ${target}`)).toContain('has left nothing to undo')
+    expect(await shop.user.ok(`rollback ${target}`)).toBe(`${target} was not changed\n`)
     expect(await shop.serves()).toBe('release 2')
   }
   await shop.user.ok(`rollback ${shop.app}`)
@@ -86,7 +87,7 @@ test('a deploy of a client that reports no attempts ends the attempt before it',
   await using shop = await deployedTwice(fnd)
   await shop.fail(unpackable)
   await fnd.ok('POST /fnd/v1/projects', { name: shop.app, config: { A: '1' }, functions: [] })
-  expect(await shop.user.ok(`rollback ${shop.app}`)).toContain('rolled back deploy 3')
+  expect(await shop.user.ok(`rollback ${shop.app}`)).toContain('to release 2')
 })
 
 test('fnd diff is no attempt, and an explicit version is not held back by one', async () => {
@@ -141,18 +142,18 @@ test.each(['--no-wait', '--watch'])('--rollback-on-failure refuses %s', async fl
   expect(output).toStartWith(`2 error: --rollback-on-failure cannot be combined with ${flag}`)
 })
 
-test('--rollback-on-failure undoes its own changes, and no rollback follows it back', async () => {
+test('--rollback-on-failure undoes its own changes, and holds no later rollback back', async () => {
   await using shop = await deployedStack(fnd)
   const output = await shop.fail(stack(shop.app, 4, true), ' --rollback-on-failure')
   expect(output).toMatch(
-    /^1 .*rolled back deploy 4 of shop.*\nerror: .*\nhint: this deploy has been/s,
+    /^1 .*rolled back shop\d+ to release 3\nerror: .*\nhint: this deploy has been/s,
   )
   expect(await shop.serves()).toBe('release 3')
   expect(await (await fetch(`${fnd.url}/t/${shop.app}/web/`)).text()).toBe('web 3')
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 3')
   expect(await shop.fail(unpackable, ' --rollback-on-failure')).toContain('nothing to roll back')
   expect(await shop.serves()).toBe('release 3')
+  await shop.user.ok(`rollback ${shop.app}`)
+  expect(await shop.serves()).toBe('release 2')
 })
 
 test('a failed deploy and its unchanged repeat are undone together', async () => {
@@ -162,14 +163,35 @@ test('a failed deploy and its unchanged repeat are undone together', async () =>
   expect(await shop.serves()).toBe('release 3')
 })
 
-test('the rollback of a deploy alone leaves a version that was chosen meanwhile', async () => {
+test('a held rollback names the flags, and neither --to nor a later change is held', async () => {
   await using shop = await deployedTwice(fnd)
-  shop.user.write({ 'pay.ts': release(3) })
-  await shop.user.ok('deploy')
-  await shop.user.ok(`rollback ${shop.app}/pay v1`)
-  const [{ id }] = (await fnd.ok(`GET /v2/apps?name=${shop.app}`)).items
-  await fnd.ok(`POST /fnd/v1/apps/${id}/rollback`, { deploy: 3, alone: true })
+  await shop.fail(unpackable)
+  const { stderr } = await shop.user.run(`rollback ${shop.app}`)
+  expect(stderr).toMatch(/--to.*--rollback-on-failure/s)
+  await shop.fail(unpackable)
+  await shop.user.ok(`config set ${shop.app} HOST=typo`)
+  expect(await shop.user.ok(`rollback ${shop.app}`)).toContain('to release 2')
+  await shop.fail(unpackable)
+  await shop.user.ok(`rollback ${shop.app} --to 1`)
   expect(await shop.serves()).toBe('release 1')
+})
+
+test('a failed deploy saves no release, and one that never served is passed over', async () => {
+  await using shop = await deployedStack(fnd)
+  await shop.fail(stack(shop.app, 4, true))
+  const history = async () =>
+    JSON.parse(await shop.user.ok(`versions ${shop.app} --json`)).map(
+      (one: WireDeployRecord) => `${one.number} ${one.kind} ${one.served}`,
+    )
+  expect((await history()).slice(0, 2)).toEqual(['4 unfinished false', '3 deploy true'])
+  await shop.user.fails(`config set ${shop.app} A=1`)
+  shop.user.write(stack(shop.app, 5))
+  await shop.user.ok('deploy')
+  expect((await history()).slice(0, 2)).toEqual(['5 deploy true', '4 change false'])
+  expect(await shop.user.ok(`rollback ${shop.app}`)).toContain('to release 3')
+  expect(await shop.serves()).toBe('release 3')
+  // The release is stored after the first try, but still does not serve.
+  for (const _ of [1, 2]) await shop.user.fails(`rollback ${shop.app} --to 4`)
 })
 
 test('--rollback-on-failure leaves what a first deploy has stored', async () => {

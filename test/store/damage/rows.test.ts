@@ -141,6 +141,7 @@ test('damaged and lost rows of the state are refused, until a recovery drops the
     const { state, quarantine } = store
     expect(store.scrubber.damage.map(({ name }) => name)).toEqual([
       'function app-a/fn-f (row ["f"] of the table fns in state.db)',
+      'app app-a (row ["f",1] of the table release_objects in state.db)',
       `row ["${aToken.id}"] of the table tokens in state.db`,
       'row ["g"] of the table triggers in state.db',
     ])
@@ -414,7 +415,8 @@ test('a recovery names every row that it drops, however many', async () => {
   flip(dir.path, 'state.db', 'CONFIG-f')
   const names = (await inspectData(dir.path)).damaged
   expect(names.filter(name => name.includes('redis.mdb'))).toHaveLength(111)
-  expect(names.filter(name => name.includes('state.db'))).toEqual([
+  expect(names.filter(name => name.includes('table releases '))).toHaveLength(4)
+  expect(names.filter(name => /state\.db/.test(name) && !/table release/.test(name))).toEqual([
     'function app-a/fn-f (row ["f"] of the table fns in state.db)',
     'function app-a/fn-f (row ["f"] of the table triggers in state.db), which depends on a damaged row',
   ])

@@ -157,7 +157,7 @@ class Model {
       case 'secrets.prepare':
         throw new Error(`${given.type} is tested in pending-fns.test.ts`)
       case 'deploy.record':
-        throw new Error(`${given.type} is tested in api/deploy/records.test.ts`)
+        throw new Error(`${given.type} is tested in api/releases/rollback.test.ts`)
       case 'files.set':
         throw new Error(`${given.type} is tested in wanted-files.test.ts`)
       case 'certificate.set':

@@ -68,8 +68,7 @@ test('the migrations between two versions run once, and change nothing but annot
   const damaged: unknown[] = []
   db.onDamage(row => damaged.push(row))
   const [app, fn] = [state.app('A'), state.fn('web')]
-  const history = () =>
-    ['versions', 'deploy_records', 'restarts'].map(name => db.rows.all(`SELECT * FROM ${name}`))
+  const history = () => ['versions', 'restarts'].map(name => db.rows.all(`SELECT * FROM ${name}`))
   const before = history()
   shop.migrate()
   expect<unknown>(state.app('A')).toEqual({ ...app, annotations: { 'test/open': 'true' } })
@@ -84,12 +83,11 @@ test('the migrations between two versions run once, and change nothing but annot
 test('what a rollback would bring back is migrated too', () => {
   using shop = openShop()
   shop.migrate()
-  const { app, fns } = shop.state.deployChanges('A', 1)
-  expect(app?.before?.annotations).toEqual({ 'test/open': 'true' })
-  expect(app?.after?.annotations).toEqual({ 'test/open': 'true' })
-  expect(fns.map(({ before, after }) => [before?.fn.annotations, after?.fn.annotations])).toEqual([
-    [{ 'test/triggers': '1' }, undefined],
-    [{ 'test/triggers': '0' }, { 'test/triggers': '0' }],
+  const { app, fns } = shop.state.releaseContent(anApp('A'), 0)
+  expect([app.config, app.annotations]).toEqual([{}, { 'test/open': 'true' }])
+  expect(fns.map(({ fn }) => [fn.id, fn.annotations])).toEqual([
+    ['old', { 'test/triggers': '1' }],
+    ['web', { 'test/triggers': '0' }],
   ])
   shop.run({ type: 'fn.traffic', id: 'web', atMs: 6000, shares: [{ version: 1, percent: 100 }] })
   expect(shop.state.fn('web')?.annotations).toEqual({ 'test/triggers': '0' })

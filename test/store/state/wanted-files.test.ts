@@ -1,17 +1,16 @@
 /** The wanted files of synced volumes follow deploys, rollouts and rollbacks. */
 
 import { expect, test } from 'bun:test'
-import type { DeployRecord } from '../../../src/model/deploys/record.ts'
 import {
   areSame,
   fileSourcesOf,
   filesAfterFailure,
-  filesAfterRollback,
   filesAfterStep,
   restartRequestOf,
   type WantedFiles,
   withRestart,
 } from '../../../src/model/named-volumes/wanted-files.ts'
+import type { OpenDeploy } from '../../../src/model/releases/release.ts'
 import type { Command } from '../../../src/store/state/commands.ts'
 import { StateDb } from '../../../src/store/state/db.ts'
 import { newImagesOf } from '../../../src/store/state/features.ts'
@@ -129,7 +128,7 @@ test('the files from before a deploy are saved once, and keep their bundles whil
   for (const release of [2, 3]) shop.run(set('first', release))
   shop.run({ type: 'deploy.record', deploy: markOf('second') })
   shop.run(set('second', 4))
-  const before = (id: string) => textOf(shop.state.filesBeforeDeploy('a', { id } as DeployRecord))
+  const before = (id: string) => textOf(shop.state.filesBeforeDeploy('a', { id } as OpenDeploy))
   expect([before('first'), before('second'), bundles()]).toEqual([undefined, 'web3', [...'134']])
   shop.run(set('third', 5))
   expect([before('second'), before('third')]).toEqual(['web3', 'web4'])
@@ -183,10 +182,4 @@ test('a failed job takes back only the folders whose services the deploy has not
   const wanted = filesOf(db(2), service('web', 2), service('job', 2))
   const stored = [db(2), service('web', 1), service('job', 2)]
   expect(textOf(filesAfterFailure(wanted, former, stored, ['job']))).toBe('web1 db2')
-})
-
-test("an app's rollback leaves a service the files that it has switched to since", () => {
-  const former = filesOf(service('web', 2), service('job', 2))
-  const wanted = filesOf(service('web', 1), service('job', 3))
-  expect(textOf(filesAfterRollback(wanted, former, [service('web', 1)]))).toBe('web1 job2')
 })

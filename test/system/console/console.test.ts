@@ -88,7 +88,7 @@ test('with --no-auth there is no sign-in, and the first deploy works as shown', 
   const options = { cwd: open.dir, env: open.environment, stdin: 'ignore' } as const
   expect(await Bun.spawn(['bash', '-c', script], options).stdout.text()).toContain('Hello!')
   await own.go('/apps/default?tab=deploys')
-  await own.sees('the app, hello v1', own.card('Deploys'))
+  await own.sees('the app, hello v1', own.card('Releases'))
 })
 
 /** Config, secrets and a test request. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { makeSnapshotBeforeJobs } from '../../../src/api/deploy/snapshots.ts'
-import { olderImageWarning } from '../../../src/api/deploy-records/version-switch.ts'
-import type { DeployMark } from '../../../src/model/deploys/record.ts'
+import { olderImageWarning } from '../../../src/api/releases/version-switch.ts'
+import type { DeployMark } from '../../../src/model/deploys/mark.ts'
 
 test('jobs of one deploy wait for the same snapshots, and later ones take none', async () => {
   const events: string[] = []
@@ -15,7 +15,7 @@ test('jobs of one deploy wait for the same snapshots, and later ones take none',
   const state = {
     clusterVersion: () => 11,
     apps: () => [{ id: 'shop', name: 'shop' }],
-    deployRecords: () => records,
+    openDeploys: () => records,
     volumes: () => ['shop/db', 'shop2/db'].map(name => ({ id: name, name })),
   }
   const readBarrier = { linearize: async () => undefined }

@@ -1,11 +1,11 @@
 /** `fnd versions` and `fnd rollback` for a whole app. */
 
-import { shellWord } from '../../../base/shell-word.ts'
+import { CliError } from '../../../base/cli-error.ts'
 import {
-  describeDeployChanges,
-  describeDeployFiles,
-  describeDeployState,
-} from '../../../model/deploys/record-text.ts'
+  describeReleaseChanges,
+  describeReleaseFiles,
+  describeReleaseState,
+} from '../../../model/releases/text.ts'
 import type { ProjectChange, RollbackInput, WireRollback } from '../../../wire/deploys.ts'
 import type { WireApp } from '../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../wire/versions.ts'
@@ -20,42 +20,47 @@ import type { Session } from '../../session.ts'
 import { showStartsDuring } from '../../waiting-starts.ts'
 import { withDeployLock } from '../lock.ts'
 import { watchSyncedFiles } from '../report/synced-files.ts'
+import { restoreCommandOf } from '../report/undo.ts'
 
-const heading = ['DEPLOY', 'DEPLOYED', 'AUTHOR', 'COMMIT', 'CHANGED', 'FILES', 'SNAPSHOTS']
+const heading = ['RELEASE', 'SAVED', 'AUTHOR', 'COMMIT', 'CHANGED', 'FILES', 'SNAPSHOTS']
 const rollbackRoute = 'POST /fnd/v1/apps/:app_id/rollback'
 
-export async function listDeploys(session: Session, app: WireApp): Promise<void> {
+export async function listReleases(session: Session, app: WireApp): Promise<void> {
   const { items } = await session.client.request('GET /fnd/v1/apps/:app_id/deploys', {
     app_id: app.id,
   })
-  const empty = `${app.name} has no recorded deploy; for the versions of services, run: fnd versions`
+  const empty = `${app.name} has no release; for the versions of services, run: fnd versions`
   await session.print(items, () =>
     items.length > 0 ? formatTable(heading, items.map(rowOf)) : empty,
   )
 }
 
 function rowOf(one: WireDeployRecord): string[] {
-  const state = describeDeployState(one)
+  const state = describeReleaseState(one)
   return [
     `${one.number}${state ? ` (${state})` : ''}`,
     one.created_at.replace(/\.\d+/, ''),
-    one.author,
+    one.author || '-',
     one.commit?.replace(/^(.{7})[\da-f]*/, '$1') ?? '-',
-    describeDeployChanges(one),
-    printable(describeDeployFiles(one)) || '-',
+    printable(describeReleaseChanges(one)),
+    printable(describeReleaseFiles(one)) || '-',
     one.snapshots.map(({ volume, number }) => `${volume} ${number}`).join(', ') || '-',
   ]
 }
 
-export async function rollBackApp(session: Session, app: WireApp): Promise<void> {
-  const result = await withDeployLock(session, app.name, () => planAndUndo(session, app, {}))
+export async function rollBackApp(session: Session, app: WireApp, to?: number): Promise<void> {
+  const wanted = to === undefined ? {} : { to }
+  const result = await withDeployLock(session, app.name, () => planAndUndo(session, app, wanted))
   await session.print(result, () => describeResult(session, app, result))
 }
 
-/** Undoes this deploy without the failed ones before it, and describes the result. */
-export async function undoAlone(session: Session, app: WireApp, deploy: number): Promise<string> {
-  const result = await planAndUndo(session, app, { deploy, alone: true })
-  return describeResult(session, app, { ...result, next: null })
+/** Goes back to before the deploy that holds the lock, and describes the result. */
+export async function undoOwnDeploy(
+  session: Session,
+  app: WireApp,
+  deploy: number,
+): Promise<string> {
+  return describeResult(session, app, await planAndUndo(session, app, { deploy, alone: true }))
 }
 
 async function planAndUndo(
@@ -64,31 +69,63 @@ async function planAndUndo(
   wanted: RollbackInput,
 ): Promise<WireRollback> {
   const { client, terminal } = session
-  const input = { app_id: app.id, body: { ...wanted, dry_run: true } }
-  const plan = await client.read(await client.open(rollbackRoute, input))
-  const { deploy, failed_tries: tries } = plan
-  const body = { ...wanted, deploy: deploy.number }
+  const send = async (body: RollbackInput): Promise<WireRollback> =>
+    client.read(await client.open(rollbackRoute, { app_id: app.id, body }))
+  const plan = await send({ ...wanted, dry_run: true })
+  const { deploy, to, next } = plan
+  if (wanted.to !== undefined && to === undefined)
+    throw new CliError('failed', 'this server is too old for --to, so nothing was changed', {
+      hint: 'upgrade it, or repeat the rollback without that flag',
+    })
+  const { items } = await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id })
   if (deploy.number === 0) {
-    terminal.note(describeAttempt(app.name, deploy))
-    return client.read(await client.open(rollbackRoute, { app_id: app.id, body }))
+    if (await overridesFailure(session, app.name, deploy, next !== null))
+      return planAndUndo(session, app, { deploy: next ?? 0 })
+    const [newest] = items
+    if (newest?.incomplete && newest.snapshots.length > 0)
+      terminal.note(describeData(app.name, newest))
+    return send({ deploy: 0 })
   }
-  const time = deploy.created_at.replace(/\.\d+/, '')
-  terminal.note(`undoing deploy ${deploy.number} of ${app.name}, by ${deploy.author} at ${time}`)
-  for (const { number } of tries) terminal.note(`  and deploy ${number}, which failed before it`)
+  const target = items.find(({ number }) => number === to)
+  if (hasChanges(plan) && target !== undefined)
+    terminal.note(printable(`rolling ${app.name} back to release ${to}${describeOrigin(target)}`))
   for (const change of plan.changes) terminal.note(printable(describeChange(change)))
   await confirmRollback(session, plan.warnings)
-  return showStartsDuring(session, app.name, undo(session, app, body))
+  const first = to ?? (plan.failed_tries.at(-1) ?? deploy).number - 1
+  const restorable = items.findLast(
+    one => one.number > first && one.undone_by === null && one.snapshots.length > 0,
+  )
+  const body = { ...wanted, deploy: deploy.number }
+  return showStartsDuring(session, app.name, undo(session, app, body, restorable))
 }
 
-export function describeAttempt(
-  name: string,
-  { author, created_at }: Pick<WireDeployRecord, 'author' | 'created_at'>,
-): string {
-  const time = created_at.replace(/\.\d+/, '')
-  return printable(
-    `a deploy of ${name}, by ${author} at ${time}, has failed or is still running; ` +
-      `what ${name} runs now comes from another deploy, so this rollback changes nothing`,
-  )
+type Origin = Pick<WireDeployRecord, 'author' | 'created_at'>
+
+function describeOrigin({ author, created_at }: Origin): string {
+  return author === '' ? '' : `, by ${author} at ${created_at.replace(/\.\d+/, '')}`
+}
+
+/**
+ * For a rollback after a deploy that has failed without a change. In `fnd deploy || fnd rollback`
+ * it would undo a good release, so it goes on only if the user says so on a terminal.
+ */
+export async function overridesFailure(
+  { terminal, flags }: Session,
+  path: string,
+  deploy: Origin,
+  canGoBack = true,
+): Promise<boolean> {
+  const fact = `a deploy${describeOrigin(deploy)} has failed or is still running, and has not changed ${path}`
+  const asks = canGoBack && !flags.yes && isInteractive(terminal)
+  const named = path.includes('/') ? 'a version' : 'a release with --to'
+  const consequence = asks
+    ? 'this rollback would therefore undo the change before that deploy'
+    : `this rollback therefore changes nothing; to go back anyway, repeat it or name ${named}`
+  terminal.note(printable(fact))
+  terminal.note(consequence)
+  if (asks) await requireWord('rollback')
+  else terminal.note('in a pipeline, use: fnd deploy --rollback-on-failure')
+  return asks
 }
 
 /** Prints the warnings. On a terminal, throws `CliError` unless the user accepts them. */
@@ -100,17 +137,20 @@ export async function confirmRollback(
   if (warnings.length > 0 && !flags.yes && isInteractive(terminal)) await requireWord('rollback')
 }
 
-async function undo(session: Session, app: WireApp, body: RollbackInput): Promise<WireRollback> {
+/** `restorable` is the oldest of the undone deploys that has taken snapshots. */
+async function undo(
+  session: Session,
+  app: WireApp,
+  body: RollbackInput,
+  restorable?: WireDeployRecord,
+): Promise<WireRollback> {
   await using _ = await watchSyncedFiles(session, app.name)
   const checkApp = await prepareAppCheck(session, app.id)
   const input = { app_id: app.id, body }
   const { response, rollouts, changed } = await sendChange(session, rollbackRoute, input)
   const result = await session.client.read(response)
   // The note comes first, because the former code may not start until its data is back too.
-  const undone = [result.deploy, ...result.failed_tries]
-  const restorable = undone.findLast(one => one.snapshots.length > 0)
-  session.terminal.note(describeData(app.name, restorable ?? result.deploy, undone.length))
-  await noteFailedTries(session, app, Math.min(...undone.map(one => one.number)))
+  session.terminal.note(describeData(app.name, restorable))
   try {
     await followRollouts(session, rollouts)
     await checkApp(changed, 'running')
@@ -123,49 +163,28 @@ async function undo(session: Session, app: WireApp, body: RollbackInput): Promis
   return result
 }
 
-/**
- * Points to the snapshots from before the failed tries that were not undone with `deploy`. The
- * deploy's own snapshots already contain what those did to the data.
- */
-async function noteFailedTries(
-  { client, terminal }: Session,
-  app: WireApp,
-  deploy: number,
-): Promise<void> {
-  const { items } = await client.request('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id })
-  const earlier = items.filter(({ number }) => number < deploy)
-  const complete = earlier.find(one => !one.incomplete)?.number ?? 0
-  const first = earlier.findLast(one => one.number > complete && one.snapshots.length > 0)
-  if (first === undefined) return
-  terminal.note(
-    `deploy ${first.number} had failed before it, and may have changed data too; to go back to ` +
-      `before that one: fnd volumes restore ${shellWord(app.name)} --before-deploy ${first.number}`,
-  )
-}
-
 function describeChange({ action, name, details }: ProjectChange): string {
   const verb = { create: ' comes back', delete: ' is removed', update: '', keep: '' }[action]
   return `  ${name}${verb}${details.length > 0 ? `: ${details.join(', ')}` : ''}`
 }
 
-function describeData(app: string, { number, snapshots }: WireDeployRecord, count: number): string {
+function describeData(app: string, restorable: WireDeployRecord | undefined): string {
   const fact = 'a rollback leaves data as it is'
-  if (snapshots.length === 0) return `${fact}, and deploy ${number} has no snapshots to go back to`
-  return (
-    `${fact}; to take all volumes back to before ${count > 1 ? 'these deploys' : 'that deploy'}: ` +
-    `fnd volumes restore ${shellWord(app)} --before-deploy ${number}`
-  )
+  if (restorable === undefined) return fact
+  const deploy = restorable.incomplete ? 'the failed deploy' : `release ${restorable.number}`
+  return `${fact}; to take all volumes back to before ${deploy}: ${restoreCommandOf(app, restorable)}`
 }
 
-function describeResult(
-  { flags }: Session,
-  { name }: WireApp,
-  { deploy, changes, next }: WireRollback,
-): string {
-  const which = deploy.number === 0 ? 'the unfinished deploy' : `deploy ${deploy.number}`
-  const subject = `${which} of ${name}`
-  if (changes.some(({ action }) => action !== 'keep'))
-    return `${flags.wait === false ? 'rolling' : 'rolled'} back ${subject}`
-  const further = next === null ? '' : `; another rollback would undo deploy ${next}`
-  return `${subject} has left nothing to undo${further}`
+function hasChanges({ changes }: WireRollback): boolean {
+  return changes.some(({ action }) => action !== 'keep')
+}
+
+function describeResult({ flags }: Session, { name }: WireApp, result: WireRollback): string {
+  const { to } = result
+  if (!hasChanges(result))
+    return typeof to === 'number'
+      ? `${name} is already at release ${to}`
+      : `${name} was not changed`
+  const target = typeof to === 'number' ? ` to release ${to}` : ''
+  return `${flags.wait === false ? 'rolling' : 'rolled'} back ${name}${target}`
 }

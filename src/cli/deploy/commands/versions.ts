@@ -20,7 +20,7 @@ import { findRollout } from '../../rollouts.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import { checkStillCurrent } from '../commit/superseded.ts'
 import { watchSyncedFiles } from '../report/synced-files.ts'
-import { confirmRollback, describeAttempt, listDeploys, rollBackApp } from './app-history.ts'
+import { confirmRollback, listReleases, overridesFailure, rollBackApp } from './app-history.ts'
 import { findAppOrFn } from './app-or-fn.ts'
 
 const targetHelp = 'a whole app, or one service or function as app/name'
@@ -37,44 +37,62 @@ interface History {
 export function addVersions(program: CliCommand): void {
   program
     .command('versions')
-    .description('list the deploys of an app, or the versions of a service or function')
+    .description('list the releases of an app, or the versions of a service or function')
     .argument('[app[/fn]]', `${targetHelp} (default: all versions)`)
-    .example('fnd versions shop', 'who deployed what, newest first')
+    .example('fnd versions shop', 'who changed what, newest first')
     .example('fnd versions shop/pay', 'each version with its URL')
     .run(async (session, path: string | undefined) => {
       if (path === undefined) return listAll(session)
       const { app, fn } = await findAppOrFn(session, path, 'versions')
-      if (fn === undefined) return listDeploys(session, app)
+      if (fn === undefined) return listReleases(session, app)
       const { versions, fnId } = await historyOf(session, { app, fn })
       await session.print(versions, () => formatTable(heading, versions.map(rowOf)))
       await noteServingVersion(session, fnId)
     })
   program
     .command('rollback')
-    .description('undo the last deploy of an app, or roll back one service or function')
+    .description('take an app back to an earlier release, or roll back one service or function')
     .argument('<app[/fn]>', targetHelp)
     .argument(
       '[version]',
       'version or code hash (default: the last one that served)',
       versionOrCode,
     )
+    .option(
+      '--to <release>',
+      'the release of the app (default: the last one that served before)',
+      releaseNumber,
+    )
     .addOption(noWaitOption())
     .option(...yesOption)
-    .example('fnd rollback shop', 'undo the last deploy; data stays as it is')
+    .example('fnd rollback shop', 'undo the last deploy or change; data stays as it is')
+    .example('fnd rollback shop --to 7', 'go to release 7; safe to repeat')
     .example('fnd rollback shop/pay', 'only this one, with its config and limits')
     .example('fnd rollback shop/pay v3', 'roll back to version 3')
-    .run(async (session, path: string, given: number | string | undefined) => {
-      const { app, fn } = await findAppOrFn(session, path, 'rollback')
-      if (fn === undefined && given === undefined) return rollBackApp(session, app)
-      if (fn === undefined)
-        throw new CliError('usage', `a version belongs to one service: write ${app.name}/NAME`, {
-          hint: `an app goes back one deploy at a time: fnd rollback ${shellWord(path)}`,
-        })
-      const history = await historyOf(session, { app, fn })
-      if (given === undefined && (await stopsAtAttempt(session, history))) return
-      const version = typeof given === 'string' ? newestWith(history, given) : given
-      await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 }, 'running')
-    })
+    .run(
+      async (
+        session,
+        path: string,
+        given: number | string | undefined,
+        { to }: { to?: number },
+      ) => {
+        if (to !== undefined && (given !== undefined || /\/./.test(path)))
+          throw new CliError('usage', '--to names a release of a whole app', {
+            hint: 'write either fnd rollback APP --to N, or fnd rollback APP/NAME VERSION',
+          })
+        const name = to === undefined ? path : path.replace(/\/?$/, '/')
+        const { app, fn } = await findAppOrFn(session, name, 'rollback')
+        if (fn === undefined && given === undefined) return rollBackApp(session, app, to)
+        if (fn === undefined)
+          throw new CliError('usage', `a version belongs to one service: write ${app.name}/NAME`, {
+            hint: `for a release of the app: fnd rollback ${shellWord(path)} --to ${typeof given === 'number' ? given : 'N'}`,
+          })
+        const history = await historyOf(session, { app, fn })
+        if (given === undefined && (await stopsAtAttempt(session, history))) return
+        const version = typeof given === 'string' ? newestWith(history, given) : given
+        await setShares(session, history, { [version ?? rollbackTarget(history)]: 100 }, 'running')
+      },
+    )
   program
     .command('traffic')
     .description('show or set how calls are split between versions')
@@ -95,6 +113,11 @@ export function addVersions(program: CliCommand): void {
 function versionNumber(text: string): number {
   if (/^v?[1-9]\d{0,8}$/i.test(text)) return Number(text.replace(/^v/i, ''))
   throw new InvalidArgumentError('Expected a version such as v7.')
+}
+
+function releaseNumber(text: string): number {
+  if (/^\d{1,9}$/.test(text)) return Number(text)
+  throw new InvalidArgumentError('Expected the number of a release, as fnd versions lists it.')
 }
 
 /** Accepts a version, or a code hash as `fnd versions` or `fnd fns list` print it. */
@@ -141,11 +164,10 @@ async function stopsAtAttempt(
     fn_id: fnId,
   })
   if (attempt === null || attempt.changed) return false
-  session.terminal.note(describeAttempt(path, attempt))
+  if (await overridesFailure(session, path, attempt)) return false
   await session.print(
     versions.filter(one => one.percent > 0),
-    () =>
-      `the unfinished deploy of ${path} has left nothing to undo; another rollback would go back`,
+    () => `${path} was not changed`,
   )
   return true
 }

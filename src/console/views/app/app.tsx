@@ -15,7 +15,7 @@ import { Quota } from './quota.tsx'
 import { AppRedis } from './redis.tsx'
 import { AppSummary } from './summary.tsx'
 
-const tabs = { activity: 'Activity', deploys: 'Deploys', storage: 'Storage', settings: 'Settings' }
+const tabs = { activity: 'Activity', deploys: 'Releases', storage: 'Storage', settings: 'Settings' }
 
 export function AppView({ name }: { name: string }) {
   const links = (

@@ -1,8 +1,8 @@
 import {
-  describeDeployChanges,
-  describeDeployFiles,
-  describeDeployState,
-} from '../../../model/deploys/record-text.ts'
+  describeReleaseChanges,
+  describeReleaseFiles,
+  describeReleaseState,
+} from '../../../model/releases/text.ts'
 import type { WireApp } from '../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../wire/versions.ts'
 import { none } from '../../lib/format.ts'
@@ -14,9 +14,9 @@ import { type Column, Table } from '../../ui/table.tsx'
 
 const columns: Column<WireDeployRecord>[] = [
   {
-    title: 'Deploy',
+    title: 'Release',
     cell: one => {
-      const state = describeDeployState(one)
+      const state = describeReleaseState(one)
       return (
         <span class="row">
           <strong>{one.number}</strong> {state && <Badge>{state}</Badge>}
@@ -24,33 +24,33 @@ const columns: Column<WireDeployRecord>[] = [
       )
     },
   },
-  { title: 'Changed', cell: describeDeployChanges },
+  { title: 'Changed', cell: describeReleaseChanges },
   { title: 'Author', cell: one => one.author },
   {
     title: 'Commit',
     cell: one => <code>{one.commit?.replace(/^(.{7})[\da-f]*/, '$1') ?? none}</code>,
   },
-  { title: 'Files', kind: 'minor', cell: one => describeDeployFiles(one) || none },
+  { title: 'Files', kind: 'minor', cell: one => describeReleaseFiles(one) || none },
   {
     title: 'Snapshots',
     kind: 'minor',
     cell: one =>
       one.snapshots.map(({ volume, number }) => `${volume} ${number}`).join(', ') || none,
   },
-  { title: 'Deployed', cell: one => <Time at={one.created_at} /> },
+  { title: 'Saved', cell: one => <Time at={one.created_at} /> },
 ]
 
 export function Deploys({ app }: { app: WireApp }) {
   const query = useQuery(api('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }))
   return (
-    <Card title="Deploys">
+    <Card title="Releases">
       <Loaded query={query}>
         {({ items }) => (
           <Table
             rows={items}
             keyOf={one => one.number}
             columns={columns}
-            empty={<Empty title="No recorded deploys" />}
+            empty={<Empty title="No releases" />}
           />
         )}
       </Loaded>

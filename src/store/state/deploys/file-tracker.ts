@@ -1,9 +1,9 @@
 /**
  * Keeps the wanted files of an app in step with its services, whichever command changes those. It
- * also saves the files that a deploy replaces, for its rollback.
+ * also saves the files that a deploy replaces, which come back if one of its jobs fails.
  */
 
-import { type DeployMark, findOwnRecord } from '../../../model/deploys/record.ts'
+import { type DeployMark, isSameDeploy } from '../../../model/deploys/mark.ts'
 import {
   areSame,
   bundleOf,
@@ -16,6 +16,7 @@ import {
   wantedFilesSince,
 } from '../../../model/named-volumes/wanted-files.ts'
 import type { Fn } from '../../../model/objects.ts'
+import { releasesSince } from '../../../model/releases/release.ts'
 import { type Command, stepsIn } from '../commands.ts'
 import { findApp } from '../kinds/apps.ts'
 import { findFn } from '../kinds/fns.ts'
@@ -28,9 +29,10 @@ import {
   serviceOf,
   servicesOf,
 } from '../kinds/wanted-files.ts'
+import { openDeploysOf } from '../releases/rows.ts'
 import { clusterVersionOf, type Rows, type Tx } from '../rows.ts'
 import { restoringSetting } from './recorder.ts'
-import { recordsOf } from './records.ts'
+import { findOwnRecord, recordsOf } from './records.ts'
 
 interface ServiceChange {
   readonly id: string
@@ -98,7 +100,7 @@ function changesFiles({ before, after }: ServiceChange): boolean {
   return !areSame(before ? fileSourcesOf(before) : [], after ? fileSourcesOf(after) : [])
 }
 
-/** Saves the files from before a deploy at its first change, for as long as it has a record. */
+/** Saves the files from before a deploy at its first change. */
 function saveFormer(
   tx: Tx,
   { appId, mark }: { readonly appId: string; readonly mark: DeployMark },
@@ -106,7 +108,10 @@ function saveFormer(
   services: readonly Fn[],
 ): void {
   const records = recordsOf(tx, appId)
-  const record = findOwnRecord(records, mark)
+  const record =
+    clusterVersionOf(tx) < releasesSince
+      ? findOwnRecord(records, mark)
+      : openDeploysOf(tx, mark.appName).find(one => isSameDeploy(one, mark))
   // A deploy that has changed nothing else yet gets its record later.
   const id = record ? deployKeyOf(record) : mark.id
   if (id === '' || findWantedFiles(tx, appId, id) !== undefined) return

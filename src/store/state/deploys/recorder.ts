@@ -1,16 +1,8 @@
-/**
- * Adds the changes of a marked command to its deploy's record. They are read from the rows in the
- * same transaction, so a deploy that stops anywhere has a record of exactly what it stored.
- */
+/** Adds the changes of a marked command to its deploy's record, up to command version 12. */
 
-import {
-  type DeployMark,
-  type DeployRecord,
-  findOwnRecord,
-  isInEffect,
-  type RecordedFn,
-} from '../../../model/deploys/record.ts'
+import type { DeployMark } from '../../../model/deploys/mark.ts'
 import type { App, Trigger } from '../../../model/objects.ts'
+import { releasesSince } from '../../../model/releases/release.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
 import { type Command, stepsIn } from '../commands.ts'
 import { findApp } from '../kinds/apps.ts'
@@ -21,18 +13,22 @@ import { type Secret, secretFrom } from '../kinds/secrets.ts'
 import { findTrigger } from '../kinds/triggers.ts'
 import { findUntriedVersion } from '../kinds/untried-versions.ts'
 import { currentOf, versionsOf } from '../kinds/versions.ts'
-import { number, type Tx, text } from '../rows.ts'
-import { dropAttempts, dropEarlierAttempts } from './attempts.ts'
+import { clusterVersionOf, number, type Tx, text } from '../rows.ts'
+import { dropEarlierAttempts } from './attempts.ts'
 import {
+  type DeployRecord,
   dropOldRecords,
   expireRecords,
+  findOwnRecord,
+  isInEffect,
   nextRecordNumber,
   putRecord,
+  type RecordedFn,
   recordIdOf,
   recordsOf,
 } from './records.ts'
 
-/** The most unchanged functions that a record lists. Changing this needs a new command version. */
+/** The most unchanged functions that a record lists. */
 const unchangedMax = 200
 export const restoringSetting = 'fnd.io/restoring'
 
@@ -50,14 +46,16 @@ interface Changed extends Reference {
 
 /** Call this before the change, and the function that it returns after the change has succeeded. */
 export function prepareDeployRecord(tx: Tx, command: Command): (() => void) | undefined {
-  // A restore replaces the whole app, so the deploys before it can no longer be undone.
-  if (command.type === 'app.update' && command.patch.annotations?.[restoringSetting] === 'true') {
+  const mark = command.deploy
+  const restores =
+    command.type === 'app.update' && command.patch.annotations?.[restoringSetting] === 'true'
+  if (!(mark || restores) || clusterVersionOf(tx) >= releasesSince) return undefined
+  if (restores) {
     return () => {
       expireRecords(tx, command.id)
-      dropAttempts(tx, command.id)
+      tx.run('DELETE FROM deploy_attempts WHERE app_id = ?', command.id)
     }
   }
-  const mark = command.deploy
   if (mark === undefined) return undefined
   const steps = stepsIn(command)
   const references = new Map(steps.flatMap(step => touchedBy(tx, step)).map(one => [one.id, one]))

@@ -1,22 +1,40 @@
-/** The rows of deploy records. `recorder.ts` writes them while a deploy's commands are applied. */
+/**
+ * The deploy records of command versions 11 and 12, which releases have replaced. They are written
+ * only for the replay of old entries and during a rolling upgrade, so their rules must not change.
+ */
 
-import { deployAttemptsSince } from '../../../model/deploys/attempts.ts'
-import {
-  type DeployChanges,
-  type DeployRecord,
-  deployRecordsSince,
-  hasFailed,
-  isInEffect,
-  lastEffectiveOf,
-} from '../../../model/deploys/record.ts'
+import { type DeployMark, isSameDeploy } from '../../../model/deploys/mark.ts'
+import type { Rollout } from '../../../model/deploys/rollout.ts'
+import type { Fn } from '../../../model/objects.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
-import { done, rule } from '../kind.ts'
-import { type Secret, secretFrom } from '../kinds/secrets.ts'
 import { clusterVersionOf, type Rows, type Tx, text } from '../rows.ts'
 
-// These constants decide what applying a command does: a change needs a new command version.
+export interface DeployRecord extends Omit<DeployMark, 'appName' | 'ageMs'> {
+  readonly number: number
+  /** The current version of each function after the deploy, by name. */
+  readonly versions: Readonly<Record<string, number>>
+  /** The names of the changed functions. `''` stands for the app. */
+  readonly changed: readonly string[]
+  readonly undoneBy?: number
+  readonly hasFailed?: true | undefined
+  /** The record is kept only for its `files`. */
+  readonly isExpired?: true
+}
+
+export interface RecordedFn {
+  readonly fn: Fn
+  readonly version: number
+  /** The last version that has served, which is not the current one after a failed start. */
+  readonly servedVersion: number
+  readonly newestVersion: number
+  readonly canaryPercent: number
+  readonly rollout?: Rollout | undefined
+  readonly secretIds?: readonly string[]
+}
+
 const recordsKept = 10
 const failuresKept = 50
+const failuresKeptSince = 12
 
 /**
  * `deploy_changes` has each object as it was before and after the deploy. Its `image` is set only
@@ -37,37 +55,38 @@ CREATE TABLE IF NOT EXISTS deploy_secrets (
   record_id TEXT NOT NULL REFERENCES deploy_records (id) ON DELETE CASCADE, app_id TEXT NOT NULL,
   fn_id TEXT NOT NULL, name TEXT NOT NULL, sealed TEXT NOT NULL, updated_ms INTEGER NOT NULL,
   PRIMARY KEY (record_id, app_id, fn_id, name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS deploy_attempts (
+  app_id TEXT NOT NULL REFERENCES apps (id) ON DELETE CASCADE, target TEXT NOT NULL,
+  id TEXT NOT NULL, at_ms INTEGER NOT NULL, author TEXT NOT NULL, PRIMARY KEY (app_id, target)
 ) STRICT, WITHOUT ROWID;`
-
-const rules = {
-  /** This command only carries a mark that has no change to travel with. */
-  'deploy.record': rule(deployRecordsSince, {}, () => done()),
-}
-
-const queries = (rows: Rows) => ({
-  /** Newest first. */
-  deployRecords: (appId: string): DeployRecord[] => recordsOf(rows, appId),
-  deployChanges(appId: string, number: number): DeployChanges {
-    const sql = 'SELECT * FROM deploy_changes WHERE record_id = ? AND kind = ? ORDER BY object_id'
-    const read = (kind: string) =>
-      rows.all(sql, recordIdOf(appId, number), kind).map(row => JSON.parse(text(row, 'change')))
-    return { app: read('app')[0], fns: read('fn'), triggers: read('trigger') }
-  },
-  /** The secrets of the functions that the deploy has removed. */
-  removedSecrets(appId: string, number: number): Secret[] {
-    const sql = 'SELECT * FROM deploy_secrets WHERE record_id = ? ORDER BY fn_id, name'
-    return rows.all(sql, recordIdOf(appId, number)).map(secretFrom)
-  },
-})
 
 /** A damaged record must not stop deploys, and a rollback must not apply half of one. */
 const damage: DamagePolicies<typeof tables> = {
   deploy_records: { row: 'absent' },
   deploy_changes: { row: 'refused' },
   deploy_secrets: { row: 'refused' },
+  deploy_attempts: { row: 'absent' },
 }
 
-export const deployRecords = { tables, damage, rules, queries }
+export const deployRecords = { tables, damage, rules: {}, queries: () => ({}) }
+
+export function isInEffect(record: DeployRecord): boolean {
+  return !record.undoneBy && !record.undoes && !record.isExpired
+}
+
+export function hasFailed(record: DeployRecord): boolean {
+  return record.isAttempt === true || record.hasFailed === true
+}
+
+/** `records` begin with the newest. */
+export function findOwnRecord(
+  records: readonly DeployRecord[],
+  mark: DeployMark,
+): DeployRecord | undefined {
+  const candidates = mark.id === '' ? records.slice(0, 1) : records
+  return candidates.find(one => !one.undoneBy && !one.undoes && isSameDeploy(one, mark))
+}
 
 export function recordIdOf(appId: string, number: number): string {
   return `${appId}/${number}`
@@ -93,9 +112,9 @@ export function putRecord(tx: Tx, appId: string, record: DeployRecord): void {
 export function dropOldRecords(tx: Tx, appId: string): void {
   const all = recordsOf(tx, appId)
   const withFiles = all.find(one => one.files !== undefined)
-  // The version is compared only for the replay of old entries.
-  const spared = clusterVersionOf(tx) < deployAttemptsSince ? [] : keptDespiteFailures(all)
-  const isDropped = (one: DeployRecord) => one !== lastEffectiveOf(all) && !spared.includes(one)
+  const last = all.find(one => one.changed.length > 0 && isInEffect(one))
+  const spared = clusterVersionOf(tx) < failuresKeptSince ? [] : keptDespiteFailures(all)
+  const isDropped = (one: DeployRecord) => one !== last && !spared.includes(one)
   for (const record of all.slice(recordsKept).filter(isDropped)) {
     tx.run('DELETE FROM deploy_records WHERE id = ?', recordIdOf(appId, record.number))
     if (record === withFiles) putRecord(tx, appId, { ...record, isExpired: true })

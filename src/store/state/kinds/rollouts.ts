@@ -164,7 +164,7 @@ function snapshotOf(tx: Tx, fnId: string) {
   return { fnId, previous, secrets: secretsFor(tx, app.id, fnId) }
 }
 
-function currentNumberOf(rows: Rows, fnId: string): number {
+export function currentNumberOf(rows: Rows, fnId: string): number {
   const sql = 'SELECT number FROM versions WHERE fn_id = ? AND image IS NULL'
   return Number(rows.get(sql, fnId)?.number ?? 1)
 }

@@ -7,6 +7,7 @@ export const sealedColumns = {
   rollout_secrets: { key: ['fn_id', 'app_id', 'scope_fn_id', 'name'], column: 'sealed' },
   deploy_secrets: { key: ['record_id', 'app_id', 'fn_id', 'name'], column: 'sealed' },
   version_secrets: { key: ['fn_id', 'version', 'app_id', 'name'], column: 'sealed' },
+  release_secrets: { key: ['fn_id', 'version', 'app_id', 'name'], column: 'sealed' },
   registries: { key: ['app_id', 'host'], column: 'sealed' },
   redis_apps: { key: ['app_id'], column: 'sealed' },
   certificates: { key: ['name'], column: 'sealed_key' },

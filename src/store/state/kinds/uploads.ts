@@ -4,7 +4,7 @@ import * as is from '../../../base/shape.ts'
 import { columnsOf } from '../columns.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { done, rule } from '../kind.ts'
-import { referencesSql, removedReferencesSql, wantedReferencesSql } from '../references.ts'
+import { referencesSql, releasedReferencesSql, wantedReferencesSql } from '../references.ts'
 import { type Rows, text } from '../rows.ts'
 
 /** `app` is the app's name. */
@@ -34,9 +34,8 @@ const queries = (rows: Rows) => ({
   bundlesOfApp(name: string): Set<string> {
     const sql = `SELECT substr(bundle, 8) AS hash FROM ${referencesSql} WHERE bundle NOT NULL
         AND fn_id IN (SELECT id FROM fns WHERE app_id = (SELECT id FROM apps WHERE name = ?1))
-      UNION SELECT substr(bundle, 8) FROM ${removedReferencesSql} WHERE bundle NOT NULL
-        AND record_id IN (SELECT id FROM deploy_records
-          WHERE app_id = (SELECT id FROM apps WHERE name = ?1))
+      UNION SELECT substr(bundle, 8) FROM ${releasedReferencesSql} WHERE bundle NOT NULL
+        AND app_id = (SELECT id FROM apps WHERE name = ?1)
       UNION SELECT substr(bundle, 8) FROM ${wantedReferencesSql} WHERE bundle NOT NULL
         AND app_id = (SELECT id FROM apps WHERE name = ?1)
       UNION SELECT hash FROM uploads WHERE app = ?1`

@@ -252,7 +252,7 @@ export function deployFn(tx: Tx, command: Deploy): Applied {
   const startSettings = keepsStartSettings(tx) ? startSettingsOf(old) : undefined
   const before = asVersion(wanted, { content: contentOf(old), startSettings })
   const fn = percent === 0 ? before : applyShares(tx, before, [{ version, percent }])
-  dropOldest(tx, fn)
+  dropOldVersions(tx, fn)
   return saveFn(tx, fn, atMs)
 }
 
@@ -311,15 +311,20 @@ function decodeContent(encoded: string): Restorable & Pick<Version, 'wasPublic'>
   return { content, startSettings, ...(wasPublic && { wasPublic }) }
 }
 
-function dropOldest(tx: Tx, fn: Fn): void {
+/** Returns whether it has dropped any. A version stays for as long as a release has it. */
+export function dropOldVersions(tx: Tx, fn: Fn): boolean {
   const all = versionsOf(tx, fn)
   const { previous } = currentOf(all)
   const serving = findRollout(tx, fn.id)?.previous.image
   const served = all.find(({ content }) => content.image === serving)
-  for (const one of all.slice(versionsKept)) {
-    if (one.isCurrent || one.percent > 0 || one.number === previous || one === served) continue
-    tx.run('DELETE FROM versions WHERE fn_id = ? AND number = ?', fn.id, one.number)
-  }
+  const released = 'SELECT 1 FROM release_objects WHERE id = ? AND version = ?'
+  const dropped = all
+    .slice(versionsKept)
+    .filter(one => !(one.isCurrent || one.percent > 0 || one.number === previous || one === served))
+    .filter(one => tx.get(released, fn.id, one.number) === undefined)
+  for (const { number } of dropped)
+    tx.run('DELETE FROM versions WHERE fn_id = ? AND number = ?', fn.id, number)
+  return dropped.length > 0
 }
 
 /** `updatedMs` always grows, so that a node can detect a forwarded call ahead of its replica. */

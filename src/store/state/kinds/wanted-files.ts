@@ -1,10 +1,9 @@
 /**
- * The wanted files of each app's synced volumes, and what they were before each recorded deploy. An
+ * The wanted files of each app's synced volumes, and what they were before a running deploy. An
  * app has no row until its files first change, so that an upgrade changes no file.
  */
 
 import * as is from '../../../base/shape.ts'
-import type { DeployRecord } from '../../../model/deploys/record.ts'
 import {
   bundleOf,
   filesOfServices,
@@ -13,6 +12,7 @@ import {
   wantedFilesSince,
 } from '../../../model/named-volumes/wanted-files.ts'
 import type { Fn } from '../../../model/objects.ts'
+import type { OpenDeploy } from '../../../model/releases/release.ts'
 import type { DamagePolicies } from '../damage-policy.ts'
 import { type CommandOf, conflict, done, rule } from '../kind.ts'
 import { type Rows, type Tx, text } from '../rows.ts'
@@ -49,7 +49,7 @@ const queries = (rows: Rows) => ({
   wantedFiles: (appId: string): WantedFiles =>
     findWantedFiles(rows, appId, '') ?? presumedFilesOf(rows, servicesOf(rows, appId)),
   /** Undefined if that deploy has not changed them. */
-  filesBeforeDeploy: (appId: string, deploy: DeployRecord) =>
+  filesBeforeDeploy: (appId: string, deploy: OpenDeploy) =>
     findWantedFiles(rows, appId, deployKeyOf(deploy)),
 })
 
@@ -89,7 +89,7 @@ export function servicesOf(rows: Rows, appId: string): Fn[] {
 }
 
 /** The record of a client without a lock has no ID. */
-export function deployKeyOf({ id, number }: Pick<DeployRecord, 'id' | 'number'>): string {
+export function deployKeyOf({ id, number }: Pick<OpenDeploy, 'id' | 'number'>): string {
   return id || `#${number}`
 }
 

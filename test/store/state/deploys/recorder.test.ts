@@ -1,15 +1,16 @@
 /**
- * Pins the JSON that the deploy recorder stores. Later releases read these rows, and all replicas
+ * Pins the JSON of the deploy records of 0.9.0. The upgrade converts these rows, and all replicas
  * must write the same bytes, so the names and the order of the fields are a stored format. Do not
  * edit an expected row to follow a rename. A new field needs a new command version.
  */
 
 import { expect, test } from 'bun:test'
-import type { DeployMark, DeployRecord, RecordedFn } from '../../../../src/model/deploys/record.ts'
+import type { DeployMark } from '../../../../src/model/deploys/mark.ts'
 import type { App, Trigger } from '../../../../src/model/objects.ts'
 import { mayBeCommand } from '../../../../src/store/state/command-shape.ts'
 import type { Command } from '../../../../src/store/state/commands.ts'
 import { StateDb } from '../../../../src/store/state/db.ts'
+import type { DeployRecord, RecordedFn } from '../../../../src/store/state/deploys/records.ts'
 import { text } from '../../../../src/store/state/rows.ts'
 import { aFn, anApp, aTrigger, entryOf } from '../../sample.ts'
 
@@ -107,7 +108,7 @@ type Complete<T> = { readonly [K in keyof T]-?: Complete<Exclude<T[K], undefined
 app satisfies Complete<App>
 trigger satisfies Complete<Trigger>
 const recordFields = { ...rollback, ...record, ...laterFields }
-recordFields satisfies Complete<DeployRecord>
+recordFields satisfies Complete<Omit<DeployRecord, 'isComplete'>>
 const fnFields = { ...firstVersion, secretIds, rollout: { ...rollout, steps, workers, failure } }
 fnFields satisfies Complete<RecordedFn>
 

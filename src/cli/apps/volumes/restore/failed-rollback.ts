@@ -17,8 +17,8 @@ export async function finishFailedRollback(
   const owner = { app_id: app.id }
   const records = (await client.request('GET /fnd/v1/apps/:app_id/deploys', owner)).items
   const { items } = await client.request('GET /fnd/v1/apps/:app_id/rollouts', owner)
-  for (const { fn, fn_id } of items.filter(one => one.state === 'failed')) {
-    if (!isRolledBackFor(fn, records, targets)) continue
+  for (const { fn, fn_id, serving_version } of items.filter(one => one.state === 'failed')) {
+    if (!isRolledBackFor(fn, records, targets, serving_version)) continue
     await changeAndFollow(session, 'POST /fnd/v1/fns/:fn_id/restart', {
       fn_id,
       body: { stop_first: true },

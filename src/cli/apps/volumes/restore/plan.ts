@@ -130,7 +130,13 @@ export function isRolledBackFor(
   fn: string,
   records: readonly WireDeployRecord[],
   targets: readonly Target[],
+  servingVersion = 0,
 ): boolean {
+  // The rollback of a failed deploy saves no release, so only the versions show it.
+  const [newest] = records
+  const stored = newest?.functions.find(({ name }) => name === fn)?.version ?? Infinity
+  if (newest?.kind === 'unfinished' && stored < servingVersion)
+    return targets.every(target => precedes(target, newest))
   for (const { app_changed, functions, undoes, undone_by } of records) {
     const isChanged = app_changed || functions.some(one => one.name === fn && one.changed)
     if (!isChanged || undone_by !== null) continue

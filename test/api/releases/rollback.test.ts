@@ -64,7 +64,7 @@ async function run(line: string, code = 0, token = fnd.root): Promise<string> {
   return result.stderr + result.stdout
 }
 
-test('each rollback undoes one deploy, and skips those that changed nothing', async () => {
+test('each rollback goes one release back, and skips those that changed nothing', async () => {
   const { deploy, images, records, fns } = appNamed('steps')
   const token = await fnd.token('steps-ci', 'deploy', 'steps')
   const next = { image: 'a:2' }
@@ -75,24 +75,123 @@ test('each rollback undoes one deploy, and skips those that changed nothing', as
   await deploy({ web: next, docs: next }, { files: ['c.yaml'] })
   const [docs] = await fns()
   expect(await run('rollback steps', 0, token)).toMatch(
-    /leaves data as it is.*\nrolled back deploy 3/,
+    /leaves data as it is.*\nrolled back steps to release 2/,
   )
   expect(await images()).toEqual(['docs a:2', 'web a:1'])
   expect((await fns())[0]).toEqual(docs)
   const rows = (await run('versions steps', 0, token)).trim().split('\n').slice(1)
   expect(rows.map(row => row.split(/ {2,}/).toSpliced(1, 1).join('|'))).toEqual([
-    '5 (rollback of 3)|steps-ci|-|web v1|a.yaml --profile tools|-',
-    '4|fnd:admin|-|nothing|c.yaml|-',
+    '5 (rollback to 2)|steps-ci|abcdef0|web v1|a.yaml --profile tools|-',
+    '4 (undone)|fnd:admin|-|nothing|c.yaml|-',
     '3 (undone)|fnd:admin|-|web v2|b.yaml|-',
-    '2|fnd:admin|abcdef0|docs v2|-|-',
+    '2|fnd:admin|abcdef0|docs v2|a.yaml --profile tools|-',
     '1|fnd:admin|-|the app, docs v1, web v1|a.yaml --profile tools|-',
   ])
   expect((await records())[0]?.functions[0]).toEqual({ name: 'docs', version: 2, changed: false })
-  const [, hint = ''] = /at a time: fnd (.*)/.exec(await run('rollback steps v1', 2)) ?? []
+  const [, hint = ''] = /of the app: fnd (.*)/.exec(await run('rollback steps v1', 2)) ?? []
   await run(hint)
   expect(await images()).toEqual(['docs a:1', 'web a:1'])
-  const [, stop = ''] = /before deploy 1; .*: fnd (.*)/.exec(await run('rollback steps', 1)) ?? []
-  await run(stop)
+  expect(await run('rollback steps', 1)).toContain('steps has no earlier release')
+})
+
+test('--to goes to any release, also forward, and a repeat changes nothing', async () => {
+  const { deploy, images, records } = appNamed('named')
+  await deploy({ web: {} })
+  const [, stop = ''] = /before deploy 1; .*: fnd (.*)/.exec(await run('rollback named', 1)) ?? []
+  expect(stop).toBe('stop named')
+  for (const image of ['a:2', 'a:3']) await deploy({ web: { image } })
+  expect(JSON.parse((await user.run('rollback named --to 1 --json')).stdout)).toMatchObject({
+    to: 1,
+    deploy: { number: 3 },
+    changes: [{ action: 'update', name: 'named/web' }],
+  })
+  expect(await run('rollback named --to 1')).toContain('named is already at release 1')
+  expect([await images(), (await records()).length]).toEqual([['web a:1'], 4])
+  await run('rollback named --to 3')
+  expect(await images()).toEqual(['web a:3'])
+  await run('rollback named')
+  expect(await images()).toEqual(['web a:1'])
+  expect(await run('rollback named --to 9', 1)).toContain('named has no release 9')
+  for (const line of ['named/web --to 1', 'named v1 --to 1', 'named --to v1'])
+    await run(`rollback ${line}`, 2)
+})
+
+test.each([
+  'config set APP HOST=typo',
+  'config set APP/web HOST=typo',
+  'config unset APP KEPT',
+  'fns update APP/web --memory 256 --max-instances 2',
+  'fns update APP/web --annotation fnd.io/schedule.night={"cron":"@daily"}',
+  'fns rm APP/web',
+])('a rollback undoes %s, and leaves the deploy before it', async line => {
+  const name = `hand${Bun.hash(line) % 10_000n}`
+  const { app, deploy, fns, hosts } = appNamed(name)
+  const host = `${name}.example.com`
+  for (const image of ['a:1', 'a:2'])
+    await deploy({ web: { image, host } }, { config: { KEPT: '1' } })
+  const read = async () => [
+    (await app()).config,
+    await hosts(),
+    ...(await fns()).map(({ image, memory, config, annotations = {} }) => [
+      [image, memory, config],
+      Object.keys(annotations),
+    ]),
+  ]
+  const before = await read()
+  await run(line.replace('APP', name))
+  expect(await read()).not.toEqual(before)
+  expect(await run(`rollback ${name}`)).toContain('to release 2')
+  expect(await read()).toEqual(before)
+})
+
+test('a stop, a pause and a secret save no release, and stay', async () => {
+  const { deploy, fns, records, secrets, changeSecrets, idOf } = appNamed('moment')
+  const key = 'fnd.io/schedule.night'
+  for (const cron of ['@daily', '@hourly'])
+    await deploy({ web: { annotations: { [key]: { cron } } } })
+  await fnd.ok(`POST /fnd/v1/fns/${await idOf('web')}/schedules/night/pause`)
+  await run('stop moment')
+  await changeSecrets('web', { set: { KEY: 'mine' } })
+  expect(await records()).toHaveLength(2)
+  expect(await run('rollback moment')).toContain('moment/web: secret KEY stays')
+  expect((await fns())[0]?.annotations).toMatchObject({
+    [key]: { cron: '@daily', paused: true },
+    'fnd.io/stopped-at': expect.any(Number),
+  })
+  expect(await secrets('web')).toEqual({ KEY: 'mine' })
+})
+
+test('the rollback of an app does not undo that of one of its services', async () => {
+  const { deploy, images } = appNamed('further')
+  for (const image of ['a:1', 'a:2', 'a:3']) await deploy({ web: { image } })
+  await run('rollback further/web')
+  await run('rollback further')
+  expect(await images()).toEqual(['web a:1'])
+})
+
+test('a function that was deleted and created again goes back with its own secrets', async () => {
+  const { app, deploy, images, secrets, idOf, changeSecrets } = appNamed('again')
+  for (const MODE of ['one', 'two'])
+    await deploy({ web: {}, worker: { image: `a:${MODE}`, secrets: { MODE, KEY: 'leaked' } } })
+  await fnd.ok(`DELETE /v2/fns/${await idOf('worker')}`)
+  await fnd.ok('POST /v2/fns', { app_id: (await app()).id, name: 'worker', image: 'other:1' })
+  await changeSecrets('worker', { set: { KEY: 'new' } })
+  await fnd.ok(`PUT /v2/fns/${await idOf('worker')}`, { memory: 256 })
+  await run('rollback again')
+  expect(await images()).toEqual(['web a:1', 'worker other:1'])
+  for (const [to, MODE] of [
+    [2, 'two'],
+    [1, 'one'],
+  ] as const) {
+    await run(`rollback again --to ${to}`)
+    expect(await images()).toEqual(['web a:1', `worker a:${MODE}`])
+    expect(await secrets('worker')).toEqual({ MODE, KEY: 'new' })
+  }
+  await run('rollback again --to 4')
+  expect([await images(), await secrets('worker')]).toEqual([
+    ['web a:1', 'worker other:1'],
+    { KEY: 'new' },
+  ])
 })
 
 test.each(['env1', 'env2/web'])(
@@ -137,7 +236,7 @@ test.each(['a:1', 'a:2'])('a canary of %s with only new values can be undone', a
   await deploy({ web: { secrets: { MODE: 'first' } } })
   for (const MODE of ['good', 'bad'])
     await deploy({ web: { image, secrets: { MODE } } }, { percent: 10 })
-  expect(await run(`rollback ${name}`)).toContain('rolled back deploy 3')
+  expect(await run(`rollback ${name}`)).toContain('to release 2')
   await run(`rollback ${name}/web v2`)
   expect(await secrets('web')).toEqual({ MODE: 'good' })
 })
@@ -165,7 +264,8 @@ test('added services go and removed ones return, also after a rotation of the ke
   expect(await select(imagesSql)).toContainEqual({ image })
   await run('rotate secrets-key')
   const sealed = `SELECT substr(sealed, 1, 3) AS key FROM
-    (SELECT sealed FROM deploy_secrets UNION SELECT sealed FROM version_secrets) WHERE sealed <> ''`
+    (SELECT sealed FROM release_secrets UNION SELECT sealed FROM version_secrets)
+    WHERE sealed <> ''`
   expect(await select(`${sealed} GROUP BY key`)).toEqual([{ key: 'k1.' }])
 
   const token = await fnd.token('shape-ci', 'deploy', 'shape')
@@ -178,24 +278,22 @@ test('added services go and removed ones return, also after a rotation of the ke
 
   await fnd.ok(`DELETE /v2/apps/${(await app()).id}`)
   expect(await select(imagesSql)).toEqual([])
-  expect(await select('SELECT * FROM deploy_secrets')).toEqual([])
+  expect(await select("SELECT * FROM release_secrets WHERE fn_name = 'old'")).toEqual([])
 })
 
-test('config, settings and hosts go back, but later changes and protections stay', async () => {
+test('config, settings and hosts go back, but protections stay', async () => {
   const { app, deploy, fns, hosts } = appNamed('conf')
   await deploy({ web: { host: 'one.example.com' } }, { config: { A: '1', B: '1', C: '1' } })
   const annotations = { 'fnd.io/max-instances': 3, 'fnd.io/private': true }
   const config = { A: '2', B: '2', D: '2' }
   await deploy({ web: { host: 'two.example.com', annotations } }, { config, is_whole: true })
-  await run('config set conf B=3')
   const other = appNamed('squatter')
   await other.deploy({ web: { host: 'one.example.com' } })
   expect(await run('rollback conf', 1)).toContain('one.example.com belongs to squatter')
   await fnd.ok(`DELETE /v2/apps/${(await other.app()).id}`)
   const output = await run('rollback conf')
-  expect(output).toContain('conf: B stays, because it was changed afterwards')
   expect(output).toContain('conf/web: private stays')
-  expect((await app()).config).toEqual({ A: '1', B: '3', C: '1' })
+  expect((await app()).config).toEqual({ A: '1', B: '1', C: '1' })
   expect(await hosts()).toEqual(['one.example.com'])
   const stored = (await fns())[0]?.annotations ?? {}
   expect(Object.keys(annotations).filter(key => key in stored)).toEqual(['fnd.io/private'])
@@ -217,39 +315,40 @@ test('a rollback after a failed trial start does not undo the deploy before it',
   const { hash, image, bytes } = await tarOf("' is no valid code")
   await fnd.ok(`PUT /fnd/v1/bundles/${hash}`, bytes)
   await expect(deploy({ web: { image } }, { check: true })).rejects.toThrow()
-  expect(await run('rollback tried')).toContain(
-    'nothing to undo; another rollback would undo deploy 2',
-  )
+  expect(await run('rollback tried')).toContain('tried was not changed')
   const line = `POST /fnd/v1/apps/${(await app()).id}/rollback`
   expect((await fnd.send(fnd.root, line, { deploy: 3 })).status).toBe(409)
   expect(await images()).toEqual(['web a:2'])
   expect(await fnd.audit('action=app.rollback&app=tried')).toHaveLength(1)
 })
 
-test('requests without a deploy lock share a record, by the age of their deploy', async () => {
+test('the parts of a deploy without a lock save one release', async () => {
   const { deploy, records, images } = appNamed('older')
   await deploy({ db: {}, web: {} })
-  await deploy({ db: { image: 'a:2' } }, {}, { 'fnd-deploy-age': '0' })
+  await deploy({ db: { image: 'a:2' } }, { is_partial: true }, { 'fnd-deploy-age': '0' })
   await deploy({ web: { image: 'a:2' } }, {}, { 'fnd-deploy-age': '600000' })
-  await Bun.sleep(5)
-  await deploy({ web: { image: 'a:3' } }, {}, { 'fnd-deploy-age': '0' })
-  expect(await records()).toHaveLength(3)
-  for (const _ of [3, 2]) await run('rollback older')
+  expect(await records()).toHaveLength(2)
+  await run('rollback older')
   expect(await images()).toEqual(['db a:1', 'web a:1'])
 })
 
-test('records are bounded, and a version that is gone is named', async () => {
-  const { deploy, records, idOf } = appNamed('many')
+test('ten deploys are kept with their versions, whatever fails or is changed by hand', async () => {
+  const { app, deploy, records, idOf, secrets } = appNamed('many')
   await deploy({ web: {} }, { files: ['app.yaml'] })
   for (let n = 2; n <= 13; n++) await deploy({ web: { secrets: { N: String(n) } } })
-  expect((await records()).map(one => one.number)).toEqual([13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 1])
+  expect((await records()).map(one => one.number)).toEqual([13, 12, 11, 10, 9, 8, 7, 6, 5, 4])
+  expect((await records())[0]?.files).toEqual(['app.yaml'])
   const id = await idOf('web')
   expect(await select('SELECT * FROM version_secrets WHERE fn_id = ?', id)).toHaveLength(9)
-  for (let n = 2; n <= 11; n++) await fnd.ok(`PUT /v2/fns/${id}`, { image: `a:${n}` })
-  expect(await run('rollback many', 1)).toContain('many/web had before it is no longer kept')
+  for (let n = 1; n <= 11; n++)
+    await fnd.ok(`PUT /v2/apps/${(await app()).id}`, { config: { N: `${n}` } })
+  for (let n = 2; n <= 12; n++) await deploy({ web: { image: `a:${n}` } }, { is_partial: true })
+  expect(await run('rollback many')).toContain('to release 24')
+  await run('rollback many --to 4')
+  expect(await secrets('web')).toEqual({ N: '4' })
 })
 
-test('a rollback does not jump over deploys whose records are gone', async () => {
+test('a rollback does not jump over deploys whose releases are gone', async () => {
   const { deploy, images } = appNamed('gap')
   await deploy({ web: {}, api: {} })
   await deploy({ api: { image: 'a:2' } }, { files: ['app.yaml'] })
@@ -258,12 +357,12 @@ test('a rollback does not jump over deploys whose records are gone', async () =>
   expect(await images()).toContain('api a:2')
 })
 
-test('an app without records says so, and its first recorded deploy can be undone', async () => {
+test("an app without releases says so, and the deploys of Fn's tools can be undone", async () => {
   const { id } = await fnd.ok('POST /v2/apps', { name: 'bare' })
-  await fnd.ok('POST /v2/fns', { app_id: id, name: 'bare', image: 'a:1' })
-  expect(await run('versions bare/')).toContain('bare has no recorded deploy')
-  expect(await run('rollback bare/', 1)).toContain('bare has no recorded deploy to undo')
-  const deploy = () => fnd.ok('POST /fnd/v1/deploys', { app: 'bare', name: 'bare', image: 'a:2' })
+  expect(await run('versions bare/')).toContain('bare has no release')
+  expect(await run('rollback bare/', 1)).toContain('bare has no release to go back to')
+  const fn = await fnd.ok('POST /v2/fns', { app_id: id, name: 'bare', image: 'a:1' })
+  const deploy = () => fnd.ok(`PUT /v2/fns/${fn.id}`, { image: 'a:2' })
   await deploy()
   await run('rollback bare/')
   // A name that identifies a function means that function, as in earlier releases.
@@ -272,7 +371,7 @@ test('an app without records says so, and its first recorded deploy can be undon
   expect(await run('rollback bare')).toContain('calls of bare/bare: 100% to v1')
 })
 
-test('records are in a backup, and damage to one costs those of its app', async () => {
+test('releases are in a backup, and damage to one costs those of its app', async () => {
   for (const name of ['saved', 'hurt'])
     for (const MODE of ['good', 'bad'])
       await appNamed(name).deploy({ web: { secrets: { MODE } } }, { files: ['a.yaml'] })
@@ -282,17 +381,20 @@ test('records are in a backup, and damage to one costs those of its app', async 
   {
     using db = new Database(path)
     const id = await appNamed('hurt').idOf('web')
-    db.run("UPDATE deploy_changes SET change = '{}' WHERE object_id = ? AND record_id GLOB '*/2'", [
-      id,
-    ])
+    db.run("UPDATE release_objects SET content = '{}' WHERE id = ? AND since = 2", [id])
   }
   salvageState(path)
   using db = new Database(path)
-  const sql = `SELECT name, count(*) FROM deploy_records JOIN apps ON apps.id = app_id
+  const sql = `SELECT name, count(*) FROM releases JOIN apps ON apps.id = app_id
     WHERE name IN ('saved', 'hurt') GROUP BY name`
   expect(db.query(sql).values()).toEqual([['saved', 2]])
 
   await run('restore fnd.backup --app saved --yes')
-  expect(await appNamed('saved').records()).toMatchObject([{ files: ['a.yaml'] }])
-  expect(await run('rollback saved', 1)).toContain('no recorded deploy to undo')
+  expect(await appNamed('saved').records()).toMatchObject([
+    { kind: 'restore', files: ['a.yaml'] },
+    { number: 2 },
+    { number: 1 },
+  ])
+  expect(await run('rollback saved', 1)).toContain('name it with --to')
+  expect(await run('rollback saved --to 1')).toContain('rolled back saved to release 1')
 })

@@ -1,0 +1,219 @@
+/** Saves the releases of one app, and drops its old ones. */
+
+import { assert } from '../../../base/errors.ts'
+import { type DeployMark, isSameDeploy } from '../../../model/deploys/mark.ts'
+import type { Rollout } from '../../../model/deploys/rollout.ts'
+import type { App, Fn } from '../../../model/objects.ts'
+import {
+  chainOf,
+  lastServedOf,
+  type OpenDeploy,
+  type Release,
+  type ReleasedFn,
+} from '../../../model/releases/release.ts'
+import type { Change } from '../applied.ts'
+import { findFn } from '../kinds/fns.ts'
+import { findRollout } from '../kinds/rollouts.ts'
+import { startSettingsOf } from '../kinds/start-settings.ts'
+import { findUntriedVersion } from '../kinds/untried-versions.ts'
+import { asVersion, contentOf, dropOldVersions } from '../kinds/versions.ts'
+import { type Tx, text } from '../rows.ts'
+import { Draft, dropUnusedObjects, fnObjectOf, presentFnOf } from './objects.ts'
+import {
+  dropOldOpenDeploys,
+  findLastRelease,
+  nextReleaseNumber,
+  openDeploysOf,
+  putOpenDeploy,
+  putRelease,
+  releasesOf,
+  removeOpenDeploy,
+} from './rows.ts'
+import { dropUnusedSecrets } from './secrets.ts'
+
+// These constants decide what applying a command does: a change needs a new command version.
+const deploysKept = 10
+const releasesKept = 100
+
+type Fields = Omit<Release, 'number' | 'changed' | 'waitsFor'> & Partial<Pick<Release, 'changed'>>
+
+/** Make one for each command. */
+export class History {
+  readonly draft: Draft
+  readonly last: Release | undefined
+  /** The changes of functions whose old versions have been dropped. */
+  readonly changes: Change[] = []
+  readonly #tx: Tx
+  readonly #app: App
+
+  constructor(tx: Tx, app: App) {
+    this.#tx = tx
+    this.#app = app
+    this.draft = new Draft(tx, app.id, nextReleaseNumber(tx, app.id))
+    this.last = findLastRelease(tx, app.id)
+  }
+
+  /** Adds a command to its deploy, and returns that. */
+  addToDeploy(mark: DeployMark, names: readonly string[]): OpenDeploy {
+    const { id, atMs, author, commit } = mark
+    const old = openDeploysOf(this.#tx, this.#app.name).find(one => isSameDeploy(one, mark))
+    // The first snapshot of a volume is the one from before the deploy.
+    const added = mark.snapshots?.filter(
+      ({ volumeId }) => !old?.snapshots?.some(one => one.volumeId === volumeId),
+    )
+    const deploy: OpenDeploy = {
+      ...{ holdsRollback: true, ...old, id, atMs, author, commit },
+      number: old?.number || this.draft.number,
+      previous: old?.number ? old.previous : lastServedOf(this.last),
+      changed: [...new Set([...(old?.changed ?? []), ...names])].sort(),
+      files: mark.files ?? old?.files,
+      profiles: mark.profiles ?? old?.profiles,
+      snapshots: added ? [...(old?.snapshots ?? []), ...added] : old?.snapshots,
+      isAttempt: mark.isAttempt ?? old?.isAttempt,
+      hasJobs: mark.hasJobs ?? old?.hasJobs,
+    }
+    putOpenDeploy(this.#tx, this.#app.name, deploy)
+    if (old === undefined) dropOldOpenDeploys(this.#tx, this.#app.name, atMs)
+    return deploy
+  }
+
+  saveDeploy(deploy: OpenDeploy): void {
+    const { last } = this
+    const { id, atMs, author, commit, snapshots, changed, files, profiles } = deploy
+    // A program may complete its deploy in several requests, which one rollback undoes together.
+    const isContinued = id !== '' && last?.id === id
+    const own = deploy.number > 0 ? deploy.previous : lastServedOf(last)
+    const previous = isContinued ? last.previous : own
+    const hasOtherFiles =
+      files !== undefined &&
+      JSON.stringify([files, profiles ?? []]) !==
+        JSON.stringify([last?.files, last?.profiles ?? []])
+    const fields = { id, atMs, author, commit, snapshots, changed, previous }
+    this.save(
+      { kind: 'deploy', ...fields, ...(files && { files, profiles }) },
+      changed.length > 0 || Boolean(snapshots?.length) || hasOtherFiles,
+    )
+    removeOpenDeploy(this.#tx, this.#app.name, id)
+    this.#tx.run("DELETE FROM wanted_files WHERE app_id = ? AND deploy_id <> ''", this.#app.id)
+    this.settleDeploys()
+  }
+
+  /** Undoing a failed deploy leads back to the last release, and so saves none. */
+  saveRollback({ atMs, author, undoesFrom = 1 }: DeployMark): void {
+    const to = undoesFrom - 1
+    const all = releasesOf(this.#tx, this.#app.id)
+    const chain = chainOf(all)
+    const target = all.find(one => one.number === to)
+    const previous = chain.some(one => one === target) ? target?.previous : lastServedOf(this.last)
+    const { files, profiles } = all.find(one => one.number <= to && one.files) ?? {}
+    const fields = { atMs, author, commit: target?.commit, files, profiles, previous, to }
+    const undone = chain.filter(one => one.number > to)
+    if (to !== this.last?.number) {
+      for (const one of undone)
+        putRelease(this.#tx, this.#app.id, { ...one, undoneBy: this.draft.number })
+      this.save({ kind: 'rollback', ...fields, undoes: this.last?.number }, true)
+    }
+    this.settleDeploys(() => true)
+  }
+
+  /** Saves the draft if it differs from the last release, or if `isForced`. */
+  save(fields: Fields, isForced = false): void {
+    const { draft, last } = this
+    const tx = this.#tx
+    const rollouts = this.#readRollouts()
+    const failed = rollouts.filter(({ rollout }) => rollout.failure !== undefined)
+    // A function whose rollout has failed earlier is saved as it serves.
+    for (const { fn, rollout } of failed) draft.put(fnObjectOf(servingOf(tx, fn, rollout)))
+    const changed = [...new Set([...draft.changedNames(), ...(fields.changed ?? [])])].sort()
+    const hasFns = last !== undefined || tx.get('SELECT 1 FROM fns WHERE app_id = ?', draft.appId)
+    const isSaved = hasFns && (changed.length > 0 || isForced)
+    if (isSaved) {
+      assert((fields.previous ?? 0) < draft.number, 'a release follows the one before it')
+      assert(draft.versionOf(draft.appId) !== undefined, 'a release has its app')
+      const running = rollouts.filter(one => !failed.includes(one)).map(({ fn }) => fn.id)
+      const waitsFor = [...new Set([...running, ...this.#findUntried(changed)])]
+      const inherited = { files: last?.files, profiles: last?.profiles }
+      putRelease(tx, draft.appId, {
+        ...inherited,
+        ...fields,
+        number: draft.number,
+        changed,
+        waitsFor,
+      })
+      this.settleDeploys()
+    }
+    const next = isSaved ? new Draft(tx, draft.appId, draft.number + 1) : draft
+    for (const { fn } of failed) next.put(fnObjectOf(presentFnOf(tx, fn)))
+    if (isSaved) this.#dropOldReleases(fields.previous)
+  }
+
+  /** Notes which of the functions that the last release waits for have started. */
+  noteStarts(): void {
+    const { draft, last } = this
+    const tx = this.#tx
+    const hasStarted = (id: string): boolean =>
+      draft.isSaved(id) &&
+      !findRollout(tx, id) &&
+      findUntriedVersion(tx, id) !== draft.versionOf(id)
+    if (last?.waitsFor.some(hasStarted))
+      putRelease(tx, draft.appId, {
+        ...last,
+        waitsFor: last.waitsFor.filter(id => !hasStarted(id)),
+      })
+  }
+
+  /** Failed deploys no longer decide a rollback. One that has the lock may yet undo itself. */
+  settleDeploys(isEnded = (id: string): boolean => !this.#holdsLock(id)): void {
+    for (const one of openDeploysOf(this.#tx, this.#app.name))
+      if ((one.holdsRollback || one.changed.length > 0) && isEnded(one.id))
+        putOpenDeploy(this.#tx, this.#app.name, { ...one, changed: [], holdsRollback: false })
+  }
+
+  #holdsLock(id: string): boolean {
+    return this.#tx.get('SELECT id FROM deploy_locks WHERE app = ?', this.#app.name)?.id === id
+  }
+
+  #readRollouts(): { fn: Fn; rollout: Rollout }[] {
+    // There are few rollouts, whereas an app may have thousands of functions.
+    const sql = `SELECT fn_id FROM rollouts CROSS JOIN fns ON fns.id = fn_id WHERE app_id = ?
+      ORDER BY fn_id`
+    return this.#tx.all(sql, this.#app.id).flatMap(row => {
+      const id = text(row, 'fn_id')
+      const [fn, rollout] = [findFn(this.#tx, id), findRollout(this.#tx, id)]
+      return fn && rollout ? { fn, rollout } : []
+    })
+  }
+
+  /** A release that changes only stopped services has not served until they start. */
+  #findUntried(names: readonly string[]): string[] {
+    const sql = `SELECT id FROM fns JOIN untried_versions ON fn_id = id WHERE app_id = ? AND name = ?`
+    const ids = names.flatMap(name => this.#tx.get(sql, this.#app.id, name)?.id ?? []).map(String)
+    const isUntried = (id: string): boolean =>
+      !this.draft.isSaved(id) && findUntriedVersion(this.#tx, id) === this.draft.versionOf(id)
+    return ids.length === names.length && ids.every(isUntried) ? ids : []
+  }
+
+  #dropOldReleases(previous = -1): void {
+    const tx = this.#tx
+    const { appId, number } = this.draft
+    const sql = `DELETE FROM releases WHERE app_id = ?1 AND number <> ?2 AND (
+      kind <> 'deploy' AND number <= ?3 OR number < (SELECT number FROM releases
+        WHERE app_id = ?1 AND kind = 'deploy' ORDER BY number DESC LIMIT 1 OFFSET ?4))`
+    tx.run(sql, appId, previous, number - releasesKept, deploysKept - 1)
+    const oldest = 'SELECT min(number) FROM releases WHERE app_id = ?1'
+    tx.run(`DELETE FROM secret_changes WHERE app_id = ?1 AND number < (${oldest})`, appId)
+    for (const id of dropUnusedObjects(tx, appId)) {
+      const fn = findFn(tx, id)
+      if (fn === undefined) dropUnusedSecrets(tx, id)
+      else if (dropOldVersions(tx, fn)) this.changes.push({ kind: 'fn', id, row: fn })
+    }
+  }
+}
+
+function servingOf(tx: Tx, fn: Fn, { previous }: Rollout): ReleasedFn {
+  const content = contentOf({ ...fn, ...previous })
+  return {
+    fn: asVersion(fn, { content, startSettings: startSettingsOf(previous) }),
+    version: previous.version ?? presentFnOf(tx, fn).version,
+  }
+}
