@@ -1,5 +1,5 @@
 /** Gives each step a number, which is the release that it deploys or the value that it sets. */
-import type { DeployStep, SingleStep, Step, Workload } from './steps.ts'
+import type { DeployStep, RollbackToStep, SingleStep, Step, ValueStep, Workload } from './steps.ts'
 
 /** The operator's checkout. Each number is that of the step which made the edit. */
 export interface Source {
@@ -17,7 +17,12 @@ export interface Source {
 }
 
 export type Deploy = DeployStep & { readonly number: number; readonly source: Source }
-export type SingleAction = Deploy | (Exclude<SingleStep, DeployStep> & { readonly number: number })
+type Numbered<T> = T & { readonly number: number }
+export type SingleAction =
+  | Deploy
+  | Numbered<RollbackToStep & { readonly release: number }>
+  | Numbered<ValueStep & { readonly value: number }>
+  | Numbered<Exclude<SingleStep, DeployStep | RollbackToStep | ValueStep>>
 export type Action =
   SingleAction | { readonly kind: 'pair'; readonly actions: readonly [SingleAction, SingleAction] }
 
@@ -27,12 +32,25 @@ export function firstDeployOf(workload: Workload): Deploy {
   return { kind: 'deploy', edit: 'none', number: 1, source }
 }
 
-/** A pair takes `number` and the one after it. */
-export function actionOf(step: Step, source: Source, number: number): Action {
-  const single = (one: SingleStep, own: number): SingleAction =>
-    one.kind === 'deploy'
-      ? { ...one, number: own, source: edited(source, one, own) }
-      : { ...one, number: own }
+/** A pair takes `number` and the one after it. `newest` is the number of the last release. */
+export function actionOf(step: Step, source: Source, number: number, newest: number): Action {
+  const single = (one: SingleStep, own: number): SingleAction => {
+    switch (one.kind) {
+      case 'deploy':
+        return { ...one, number: own, source: edited(source, one, own) }
+      case 'rollback-to':
+        return { ...one, number: own, release: newest - one.back }
+      case 'config':
+      case 'secret':
+        return {
+          ...one,
+          number: own,
+          value: one.change ? { typo: -own, unset: 0 }[one.change] : own,
+        }
+      default:
+        return { ...one, number: own }
+    }
+  }
   if (step.kind !== 'pair') return single(step, number)
   const [first, second] = step.steps
   return { kind: 'pair', actions: [single(first, number), single(second, number + 1)] }

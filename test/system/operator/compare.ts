@@ -3,12 +3,10 @@ import type { WireStatus } from '../../../src/wire/status.ts'
 import type { Deploy } from './actions.ts'
 import type { Start } from './gate.ts'
 import {
-  hasFailedRollout,
   type Model,
+  namesOf,
   type Outcome,
   runningNamesOf,
-  serviceOf,
-  servingValuesOf,
   type Values,
   valuesOf,
 } from './model/state.ts'
@@ -61,16 +59,16 @@ export function compareJobs(
 }
 
 /** The values of what must run come first, and then those of a canary, which may sleep. */
-function allowedValuesOf({ app }: Model, name: string): Values[] {
-  if (!runningNamesOf(app).includes(name)) return []
-  const service = serviceOf(app, name)
-  const canary = service.canary === undefined ? [] : [valuesOf(app, service, service.canary)]
-  return [servingValuesOf(app, service), ...canary]
+function allowedValuesOf(model: Model, name: string): Values[] {
+  if (!runningNamesOf(model).includes(name)) return []
+  if (name !== 'web') return [valuesOf(model, name)]
+  const canary = model.canary === undefined ? [] : [valuesOf(model, name, model.canary)]
+  return [model.fallback ?? valuesOf(model, name), ...canary]
 }
 
 export function compareProcesses(outcome: Outcome, before: readonly Seen[], now: readonly Seen[]) {
   const { model } = outcome
-  const missing = runningNamesOf(model.app).flatMap((name): Difference[] => {
+  const missing = runningNamesOf(model).flatMap((name): Difference[] => {
     const [wanted] = allowedValuesOf(model, name)
     const runs = now.some(one => one.service === name && Bun.deepEquals(one.values, wanted))
     const seen = JSON.stringify(now.filter(one => one.service === name).map(one => one.values))
@@ -112,8 +110,8 @@ function faultOf(outcome: Outcome, seen: Seen, before: readonly Seen[], now: rea
   return isOld && replaced?.includes(service) ? 'was not restarted' : undefined
 }
 
-function compareFiles({ model, refreshed }: Outcome, seen: Seen): Difference[] {
-  const { app, data, workload, leftOver } = model
+function compareFiles({ model }: Outcome, seen: Seen): Difference[] {
+  const { app, data, workload, leftOver, fallback } = model
   const { service, names } = seen
   const numbersOf = (prefix: string) =>
     names
@@ -123,8 +121,8 @@ function compareFiles({ model, refreshed }: Outcome, seen: Seen): Difference[] {
   if (service === 'db') return expectEqual('data', 'the rows', numbersOf('row-'), data.rows)
   if (workload !== 'compose') return []
   // A service that has started with the files of a failed deploy keeps running.
-  const mayBeStale = service === leftOver || (service !== 'web' && hasFailedRollout(app))
-  const atStart = mayBeStale && !refreshed?.includes(service) ? app.files : seen.filesAtStart
+  const mayBeStale = service === leftOver || (service !== 'web' && fallback !== undefined)
+  const atStart = mayBeStale ? app.files : seen.filesAtStart
   return [
     ...expectEqual('data', `the uploads that ${service} sees`, numbersOf('upload-'), data.uploads),
     ...expectEqual('files', `the version of the folder in ${service}`, seen.files, app.files),
@@ -140,13 +138,13 @@ export function compareStatus(model: Model, { code, stdout }: Result): Differenc
   if (stdout === '') return [{ subject: 'status', text: `fnd status exited with ${code}` }]
   const { cluster, services = [] }: WireStatus = JSON.parse(stdout)
   const states = services.map(one => `${one.function} ${one.state}`)
-  const wantedStates = Object.entries(model.app.services).map(
-    ([name, { isStopped }]) => `shop/${name} ${isStopped ? 'stopped' : 'up'}`,
+  const wantedStates = namesOf(model).map(
+    name => `shop/${name} ${model.stopped.includes(name) ? 'stopped' : 'up'}`,
   )
   const all = cluster.warnings.map(one => one.code)
   const warnings = all.filter(one => !toleratedWarnings.includes(one))
   const isMixed = model.oldNodes > 0 && model.oldNodes < model.nodes
-  const wantedWarnings = hasFailedRollout(model.app) ? ['rollout-failed'] : []
+  const wantedWarnings = model.fallback ? ['rollout-failed'] : []
   return [
     ...expectEqual('status', 'the states', states.sort(), wantedStates.sort()),
     ...expectEqual(

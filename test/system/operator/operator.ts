@@ -55,6 +55,8 @@ export class Operator implements AsyncDisposable {
   readonly #firstAction: Action
   #source: Source
   #number = 2
+  /** The number of the last release. */
+  #newest = 0
   readonly #hosts = new Set<number>()
 
   constructor(options: OperatorOptions) {
@@ -75,12 +77,12 @@ export class Operator implements AsyncDisposable {
   }
 
   allows(step: Step): boolean {
-    const action = actionOf(step, this.#source, this.#number)
+    const action = actionOf(step, this.#source, this.#number, this.#newest)
     return this.#models.every(model => outcomesOf(model, action).length > 0)
   }
 
   async take(step: Step): Promise<void> {
-    const action = actionOf(step, this.#source, this.#number)
+    const action = actionOf(step, this.#source, this.#number, this.#newest)
     this.#source = sourceAfter(action, this.#source)
     this.site.entry = this.#number % this.site.setup.nodes
     this.#number += step.kind === 'pair' ? 2 : 1
@@ -109,6 +111,8 @@ export class Operator implements AsyncDisposable {
     this.#narrow(outcome => compareJobs(outcome, deploysOf(action), site.gate.starts))
     this.#narrow(() => site.overlaps.map(text => ({ subject: 'processes', text })))
     if (!isQuiet) await this.#visit()
+    this.#newest = await site.findNewestRelease()
+    for (const { model } of this.#outcomes) model.numbers[this.#newest] = model.releases.length - 1
     const models = this.#outcomes.map(({ model }) => model)
     this.#models = [...new Map(models.map(model => [JSON.stringify(model), model])).values()]
   }
@@ -127,14 +131,14 @@ export class Operator implements AsyncDisposable {
     const ports = await Promise.all(site.ports.map(port => call(`http://127.0.0.1:${port}`)))
     this.#narrow(({ model }) => compareResponses(model, { hosts, ports }))
 
-    const { app } = (this.#outcomes[0] as Outcome).model
-    if (!['web', 'db'].every(name => runningNamesOf(app).includes(name))) return
-    const body = await call(url, app.host, `?${this.#number}`)
+    const { model } = this.#outcomes[0] as Outcome
+    if (!['web', 'db'].every(name => runningNamesOf(model).includes(name))) return
+    const body = await call(url, model.app.host, `?${this.#number}`)
     const refusal: Difference = { subject: 'requests', text: `a write got ${body}` }
     this.#narrow(() => (body.startsWith('web ') ? [] : [refusal]))
-    for (const { data, workload } of new Set(this.#outcomes.map(({ model }) => model))) {
+    for (const data of new Set(this.#outcomes.map(one => one.model.data))) {
       data.rows.push(this.#number)
-      if (workload === 'compose') data.uploads.push(this.#number)
+      if (model.workload === 'compose') data.uploads.push(this.#number)
     }
   }
 
@@ -172,7 +176,7 @@ export class Operator implements AsyncDisposable {
 
 /** Such a command may exit with 0 only when the promised processes run. */
 function waitsForItsResult({ kind }: Action): boolean {
-  return ['deploy', 'rollback', 'restart', 'start', 'restore', 'config', 'secret'].includes(kind)
+  return /^(?:deploy|rollback.*|restart|start|restore|config|secret)$/.test(kind)
 }
 
 function deploysOf(action: Action): Deploy[] {

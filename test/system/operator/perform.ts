@@ -34,11 +34,22 @@ export class Performer {
       case 'stop':
       case 'start':
         return [await site.run(`${action.kind} ${pathOf(action.target)}`)]
+      case 'rollback-to': {
+        const line = `rollback shop --to ${action.release}`
+        const first = await site.run(line)
+        const before = site.look()
+        const second = await site.run(line)
+        const running = site.look().map(({ pid }) => pid)
+        const ended = before.filter(one => one.service === 'db' && !running.includes(one.pid))
+        if (ended.length > 0) throw new Error(`repeating fnd ${line} has restarted the database`)
+        return [first, second]
+      }
       case 'config':
       case 'secret': {
         const name = `${action.target === 'app' ? 'APP' : 'OWN'}_${action.kind.toUpperCase()}`
         const command = action.kind === 'config' ? 'config' : 'secrets'
-        return [await site.run(`${command} set ${pathOf(action.target)} ${name}=${action.number}`)]
+        const [verb, value] = action.value === 0 ? ['unset', ''] : ['set', `=${action.value}`]
+        return [await site.run(`${command} ${verb} ${pathOf(action.target)} ${name}${value}`)]
       }
       case 'promote': {
         const [newest] = await this.#json('versions shop/web')

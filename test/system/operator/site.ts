@@ -173,6 +173,15 @@ export class Site implements AsyncDisposable {
     return this.spawn(line).ended
   }
 
+  /** The number that `fnd versions shop` lists first, apart from an unfinished deploy. */
+  async findNewestRelease(): Promise<number> {
+    const { fnd } = this.machine()
+    const [app] = (await fnd.api('GET', '/v2/apps?name=shop')).items
+    const { items } = await fnd.api('GET', `/fnd/v1/apps/${app.id}/deploys`)
+    const listed: { number: number; kind?: string }[] = items
+    return listed.find(({ kind }) => kind !== 'unfinished')?.number ?? 0
+  }
+
   describeTranscript(): string {
     const describe = ({ line, code, stdout, stderr, elapsedMs }: Result) =>
       `$ fnd ${line}\n${stderr}${stdout}(exit code ${code} after ${Math.round(elapsedMs)} ms)\n`

@@ -23,9 +23,24 @@ export interface DeployStep {
   readonly flag?: '--prune' | '--rollback-on-failure' | '--traffic=50%'
 }
 
+/** Names the release that is this far behind the newest one. */
+export interface RollbackToStep {
+  readonly kind: 'rollback-to'
+  readonly back: number
+}
+
+/** A change by hand. `web` does not start with a typo in its config. */
+export interface ValueStep {
+  readonly kind: 'config' | 'secret'
+  readonly target: 'app' | 'web'
+  readonly change?: 'typo' | 'unset'
+}
+
 export type SingleStep =
   | DeployStep
-  | { readonly kind: 'rollback' | 'config' | 'secret'; readonly target: 'app' | 'web' }
+  | { readonly kind: 'rollback'; readonly target: 'app' | 'web' }
+  | RollbackToStep
+  | ValueStep
   | { readonly kind: 'restart' | 'stop' | 'start'; readonly target: Target }
   | { readonly kind: 'kill'; readonly target: 'web' | 'db' }
   | { readonly kind: 'move'; readonly target: 'web' | 'db'; readonly node: number }
@@ -87,8 +102,11 @@ function choicesOf(setup: Setup) {
   return {
     ...deployChoicesOf(setup),
     rollback: [14, rollback],
+    rollbackTo: [6, steps({ kind: ['rollback-to'], back: [0, 1, 1, 2, 2, 3, 5] })],
     restart: [6, restart],
-    values: [7, values],
+    values: [8, values],
+    typo: [3, stepsOf<ValueStep>({ kind: ['config'], target: ['web'], change: ['typo'] })],
+    unset: [4, stepsOf<ValueStep>({ kind: ['config'], target: ['web', 'app'], change: ['unset'] })],
     stop: [2, steps({ kind: ['stop'], target: ['app', 'web', 'db'] })],
     start: [12, steps({ kind: ['start'], target: ['app', 'app', 'web', 'db'] })],
     promote: [8, steps({ kind: ['promote'] })],

@@ -19,6 +19,7 @@ const start = `#!/bin/sh
 export FILES=$(cat /site/version 2>/dev/null)
 busybox wget -q -O /dev/null "$GATE/$SERVICE?release=$RELEASE&files=$FILES" || exit 1
 [ $SERVICE = job ] && exit 0
+[ "\${OWN_CONFIG:-0}" -ge 0 ] || exit 1
 export SERVING=$GATE
 [ -z "$IS_WORKER" ] || exec busybox sleep 86400
 exec busybox httpd -f -p "\${LISTEN:-$PORT}" -h "$(dirname "$0")/www"

@@ -1,34 +1,46 @@
 /** The results that the manual allows for each action. */
 import type { Action, SingleAction } from '../actions.ts'
 import type { Target } from '../steps.ts'
-import { deploy, promote, rollBack, store } from './deploys.ts'
 import {
-  eitherOf,
-  hasFailedRollout,
+  deploy,
+  isSaved,
+  rollBackApp,
+  rollBackTo,
+  rollBackWeb,
+  save,
+  store,
+  switchWeb,
+} from './releases.ts'
+import {
+  failsToStart,
   type Model,
+  namesOf,
   type Outcome,
   runningNamesOf,
   serviceOf,
-  setIsStopped,
-  versionOf,
+  valuesOf,
 } from './state.ts'
 
 /** The list is empty if the action makes no sense now, or if the manual leaves its result open. */
 export function outcomesOf(model: Model, action: Action): Outcome[] {
   if (model.oldNodes > 0 && !isSafeBeforeUpgrade(action)) return []
-  if (action.kind !== 'pair') return apply(structuredClone(model), action)
+  if (action.kind !== 'pair')
+    return apply(structuredClone(model), action).map(outcome => settle(model, outcome))
   // Two commands at once have the effect of one after the other, in either order.
   const [first, second] = action.actions
   const forwards = inOrder(model, first, second)
   const backwards = inOrder(model, second, first)
-  if (forwards.length === 0 || backwards.length === 0 || hasFailedRollout(model.app)) return []
+  if (forwards.length === 0 || backwards.length === 0 || model.fallback) return []
   const both = [...forwards, ...backwards.map(one => ({ ...one, codes: one.codes.toReversed() }))]
-  // A deploy that is overtaken by the rollback of a service exits with 1.
-  const canOvertake = second.kind === 'rollback' && second.target === 'web'
-  const overtaken = canOvertake ? forwards.map(one => ({ ...one, codes: [1, 0] })) : []
   // A deploy that is still building counts as a failed one, so a rollback then changes nothing.
   const alone = second.kind === 'rollback' ? outcomesOf(model, first) : []
-  return [...both, ...overtaken, ...alone.map(one => ({ ...one, codes: [...one.codes, 0] }))]
+  // A deploy that is overtaken by the rollback of a service exits with 1.
+  const canOvertake = second.kind === 'rollback' && second.target === 'web'
+  const overtaken = (canOvertake ? forwards : []).flatMap(one =>
+    [false, true].map(hasFailed => ({ ...one, model: { ...one.model, hasFailed }, codes: [1, 0] })),
+  )
+  const all = [...both, ...overtaken, ...alone.map(one => ({ ...one, codes: [...one.codes, 0] }))]
+  return [...all, ...all.map(one => asOneRelease(model, one))]
 }
 
 function inOrder(model: Model, first: SingleAction, second: SingleAction): Outcome[] {
@@ -40,15 +52,40 @@ function inOrder(model: Model, first: SingleAction, second: SingleAction): Outco
       kept: (earlier.kept ?? []).filter(name => later.kept?.includes(name)),
     })),
   )
-  return eitherOf(all)
+  return all.some(one => one.length === 0) ? [] : all.flat()
 }
 
-/** The former release has known faults in the other actions. */
+/** A change by hand during a deploy is undone together with that deploy. */
+function asOneRelease({ releases }: Model, outcome: Outcome): Outcome {
+  const model = structuredClone(outcome.model)
+  const [first, last] = model.releases.slice(releases.length)
+  if (first !== undefined && last !== undefined) last.previous = first.previous
+  return { ...outcome, model }
+}
+
+/** Starts what is stored. If `web` does not start, what has served so far goes on. */
+function settle(before: Model, outcome: Outcome): Outcome {
+  const { model } = outcome
+  const web = serviceOf(model.app, 'web')
+  const fails = failsToStart(web)
+  model.fallback = fails ? (before.fallback ?? valuesOf(before, 'web')) : undefined
+  model.stopped = model.stopped.filter(name => name in model.app.services)
+  const started = runningNamesOf(model).filter(name => name !== 'web' || !fails)
+  const hasServed = started.includes('web') ? { hasServed: true as const } : {}
+  model.versions[web.version] = { ...model.versions[web.version], ...hasServed, service: web }
+  const last = model.releases.at(-1)
+  const serves = (name: string): boolean =>
+    started.includes(name) && Bun.deepEquals(model.app.services[name], last?.app.services[name])
+  if (last !== undefined) last.waitsFor = last.waitsFor.filter(name => !serves(name))
+  return outcome
+}
+
+/** The former release has other rules for the other actions, or known faults. */
 function isSafeBeforeUpgrade(action: Action): boolean {
   if (action.kind === 'deploy') {
     return (action.flaw ?? action.interrupt) === undefined && action.flag !== '--traffic=50%'
   }
-  return !['rollback', 'pair', 'drain', 'replace', 'lose', 'restore'].includes(action.kind)
+  return !/^(?:rollback.*|config|pair|drain|replace|lose|restore)$/.test(action.kind)
 }
 
 function apply(model: Model, action: SingleAction): Outcome[] {
@@ -56,101 +93,91 @@ function apply(model: Model, action: SingleAction): Outcome[] {
     case 'deploy':
       return deploy(model, action)
     case 'rollback':
-      return rollBack(model, action.target)
+      return action.target === 'app' ? rollBackApp(model) : rollBackWeb(model)
+    case 'rollback-to':
+      return rollBackTo(model, action.release)
     case 'promote':
-      return promote(model)
+      return model.canary === undefined ? [] : switchWeb(model, model.canary)
     case 'config':
     case 'secret':
-      return setValue(model, action.kind, action.target, action.number)
+      return setValue(model, action.kind, action.target, action.value)
     case 'restart':
-      return restart(model, action.target)
     case 'stop':
     case 'start':
-      return setStopped(model, action.target, action.kind === 'stop')
     case 'kill':
-      return kill(model, action.target)
+      return changeProcesses(model, action.kind, action.target)
     case 'backup':
     case 'restore':
     case 'snapshot':
     case 'restore-snapshot':
-      return saveOrRestore(model, action.kind)
+      return saveOrRestore(model, action.kind, action.number)
     default:
       return changeNodes(model, action)
   }
 }
 
-function namesOf({ app }: Model, target: Target): string[] {
-  return target === 'app' ? Object.keys(app.services) : [target]
+/** The change is stored even if its rollout fails. */
+function setValue(model: Model, key: 'config' | 'secret', target: 'app' | 'web', value: number) {
+  const { app, canary, versions } = model
+  const web = serviceOf(app, 'web')
+  const holder = target === 'app' ? app : web
+  if (value < 0 && (canary !== undefined || model.stopped.includes('web'))) return []
+  if (key === 'config' && holder.config === value) return []
+  if (key === 'secret') model.secrets[target] = value
+  else holder.config = value
+  for (const one of canary ? [canary, versions[canary.version]?.service ?? canary] : [])
+    if (key === 'config' && target === 'web') one.config = value
+  if (!isSaved(model)) save(model)
+  const kept = target === 'app' ? [] : namesOf(model).filter(name => name !== 'web')
+  return [{ model, codes: [failsToStart(web) ? 1 : 0], kept }]
 }
 
-function othersOf({ app }: Model, names: readonly string[]): string[] {
-  return Object.keys(app.services).filter(name => !names.includes(name))
+function changeProcesses(model: Model, kind: string, target: Target): Outcome[] {
+  const names = target === 'app' ? namesOf(model) : [target]
+  const kept = namesOf(model).filter(name => !names.includes(name))
+  const running = names.filter(name => !model.stopped.includes(name))
+  const fails = model.fallback !== undefined && names.includes('web')
+  if (running.length === (kind === 'start' ? names.length : 0)) return []
+  if (kind === 'restart')
+    return [{ model, codes: [Number(fails)], kept, replaced: fails ? [] : running }]
+  if (kind === 'kill') {
+    if (model.killed.includes(target)) return []
+    model.killed.push(target)
+    return [{ model, codes: [], kept, replaced: names }]
+  }
+  const others = model.stopped.filter(name => !names.includes(name))
+  model.stopped = kind === 'stop' ? [...others, ...names].sort() : others
+  return fails ? [] : [{ model, codes: [0], kept }]
 }
 
-/** The change is stored even if its rollout fails, because the stored code is broken. */
-function setValue(model: Model, key: 'config' | 'secret', target: Target, value: number) {
-  const web = serviceOf(model.app, 'web')
-  if (target === 'app') model.app[key] = value
-  else if (key === 'secret') web.secret = value
-  else for (const at of [web.current, web.canary ?? web.current]) versionOf(web, at).config = value
-  const kept = othersOf(model, namesOf(model, target))
-  return [{ model, codes: [hasFailedRollout(model.app) ? 1 : 0], kept }]
-}
-
-function restart(model: Model, target: Target): Outcome[] {
-  const names = namesOf(model, target)
-  const running = names.filter(name => runningNamesOf(model.app).includes(name))
-  if (running.length === 0) return []
-  const fails = running.some(name => serviceOf(model.app, name).fallback !== undefined)
-  const kept = othersOf(model, names)
-  return [{ model, codes: [fails ? 1 : 0], kept, replaced: fails ? [] : running }]
-}
-
-function setStopped(model: Model, target: Target, isStopped: boolean): Outcome[] {
-  const names = namesOf(model, target)
-  const services = names.map(name => serviceOf(model.app, name))
-  if (services.every(one => one.isStopped === isStopped)) return []
-  if (services.some(one => one.fallback !== undefined)) return []
-  for (const service of services) setIsStopped(service, isStopped)
-  return [{ model, codes: [0], kept: othersOf(model, names) }]
-}
-
-function kill(model: Model, name: string): Outcome[] {
-  if (serviceOf(model.app, name).isStopped || model.killed.includes(name)) return []
-  model.killed.push(name)
-  return [{ model, codes: [], replaced: [name], kept: othersOf(model, [name]) }]
-}
-
-function saveOrRestore(model: Model, kind: 'backup' | 'restore' | 'snapshot' | 'restore-snapshot') {
-  const { app, data, backup, snapshot } = model
-  const untouched: Outcome = { model, codes: [0], kept: Object.keys(app.services) }
+function saveOrRestore(model: Model, kind: string, number: number): Outcome[] {
+  const { app, secrets, stopped, data, backup, snapshot } = model
+  const untouched: Outcome = { model, codes: [0], kept: namesOf(model) }
   if (kind === 'snapshot') {
     model.snapshot = [...data.rows]
     return [untouched]
   }
   if (kind === 'restore-snapshot') {
-    if (snapshot === undefined) return []
-    data.rows = [...snapshot]
-    return [{ model, codes: [0], kept: othersOf(model, ['db']) }]
+    data.rows = [...(snapshot ?? [])]
+    return snapshot ? [{ ...untouched, kept: namesOf(model).filter(name => name !== 'db') }] : []
   }
   if (kind === 'backup') {
-    if (hasFailedRollout(app)) return []
-    model.backup = structuredClone({ app, data })
-    return [untouched]
+    model.backup = structuredClone({ app, secrets, stopped, data })
+    return model.fallback ? [] : [untouched]
   }
   if (backup === undefined) return []
-  Object.assign(model, structuredClone(backup), { records: [], hasAttempt: false })
+  const saved = structuredClone(backup)
+  for (const [name, one] of Object.entries(saved.app.services))
+    store(model, name, { ...one, version: number })
+  const services = Object.entries(app.services).filter(([name]) => name in saved.app.services)
+  Object.assign(model, saved, { canary: undefined })
+  model.app.services = Object.fromEntries(services)
   // A secret that the backup has keeps its present value, and one that it lacks is deleted.
-  model.app.secret &&= app.secret
-  // A service that still exists keeps its own earlier versions.
-  for (const [name, saved] of Object.entries(model.app.services)) {
-    store(app, name, versionOf(saved))
-    const secret = saved.secret && (serviceOf(app, name).secret || saved.secret)
-    const restored = { ...serviceOf(app, name), secret, canary: undefined }
-    versionOf(restored).isRestored = true
-    setIsStopped(restored, saved.isStopped)
-    model.app.services[name] = restored
-  }
+  for (const key of ['app', 'web'] as const) model.secrets[key] &&= secrets[key]
+  // The manual does not say which version of a service comes before a restored one.
+  const web = serviceOf(model.app, 'web')
+  model.versions[web.version] = { service: web }
+  save(model, { previous: undefined })
   return [{ model, codes: [0] }]
 }
 
