@@ -169,6 +169,12 @@ const node = {
     retryAfterS: 15,
     help: 'No slot became free in time, or too many calls are waiting. Raise the concurrency or the instance limit, or add memory or nodes.',
   },
+  'buffers-full': {
+    status: 503,
+    message: 'The node has no memory to spare for this upload',
+    retryAfterS: 5,
+    help: "The app's clients have filled its share of the node's [buffers](../topics/resources.md#buffers). Let it take more calls at once, or raise `FND_MAX_BUFFERS`.",
+  },
   'node-too-small': {
     status: 400,
     message: 'Requested CPU/Memory cannot be allocated',

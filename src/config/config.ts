@@ -71,6 +71,8 @@ export interface Limits {
   /** FN_MAX_REQUEST_SIZE; 0 = no limit. Bodies stream through, so none is needed for safety. */
   readonly requestBytesMax: number
   readonly requestHeaderBytesMax: number
+  /** The budget of `base/buffers.ts`; 0 = it follows the node's memory. */
+  readonly bufferBytes: number
   /** Body of an admin request. */
   readonly adminBodyBytesMax: number
   readonly bundleBytesMax: number
@@ -314,6 +316,7 @@ function readLimits(read: Reader): Limits {
   const idleMs = read.durationMs('FND_HTTP_IDLE_TIMEOUT')
   return {
     requestBytesMax: read.size('FND_MAX_REQUEST_SIZE'),
+    bufferBytes: read.size('FND_MAX_BUFFERS', { fallback: 0, min: 16 * mib }),
     requestHeaderBytesMax: read.size('FND_MAX_REQUEST_HEADER_SIZE', { min: 1024 }),
     adminBodyBytesMax: read.size('FND_MAX_ADMIN_BODY_SIZE', { min: 1 }),
     bundleBytesMax: read.size('FND_MAX_BUNDLE_SIZE'),

@@ -1,7 +1,7 @@
 /** The address and limits of the Redis service. */
 
 import { type Address, parseListen } from '../base/parse/address.ts'
-import { defaultBytes, type Reader } from './reader.ts'
+import type { Reader } from './reader.ts'
 
 export interface RedisConfig {
   /** A fixed loopback address for the plain listener, or another address for a TLS listener. */
@@ -17,9 +17,6 @@ export interface RedisConfig {
   readonly pipelineDepth: number
   /** Replies and messages that one client has not read. */
   readonly backlogBytes: number
-  /** The input, output and subscriptions of one app's connections to this node, and of all. */
-  readonly appBufferBytes: number
-  readonly nodeBufferBytes: number
 }
 
 const mib = 2 ** 20
@@ -30,9 +27,6 @@ export function readRedis(read: Reader): RedisConfig {
   if (text !== '' && listen === undefined) {
     read.errors.push(`FND_REDIS_LISTEN: "${text}" is not host:port, for example 127.0.0.1:6379`)
   }
-  const backlogBytes = read.size('FND_REDIS_MAX_BACKLOG', { min: 1024 })
-  const appDefault = Math.max(defaultBytes('FND_REDIS_MAX_APP_BUFFERS'), 4 * backlogBytes)
-  const appBufferBytes = read.size('FND_REDIS_MAX_APP_BUFFERS', { fallback: appDefault, min: mib })
   return {
     listen,
     appBytes: read.size('FND_REDIS_MAX_BYTES', { min: 1024 }),
@@ -44,11 +38,6 @@ export function readRedis(read: Reader): RedisConfig {
     }),
     connections: read.count('FND_REDIS_MAX_CONNECTIONS', { min: 1 }),
     pipelineDepth: read.count('FND_REDIS_MAX_PIPELINE', { min: 1 }),
-    backlogBytes,
-    appBufferBytes,
-    nodeBufferBytes: read.size('FND_REDIS_MAX_NODE_BUFFERS', {
-      fallback: 2 * appBufferBytes,
-      min: mib,
-    }),
+    backlogBytes: read.size('FND_REDIS_MAX_BACKLOG', { min: 1024 }),
   }
 }

@@ -205,6 +205,11 @@ const limits = {
     help: 'request body of a call; it is streamed, not held in memory. 0 means no limit',
     exceeded: '413',
   },
+  FND_MAX_BUFFERS: {
+    defaultText: "a tenth of the node's memory, from `64MiB` to `1GiB`",
+    help: 'the [memory](../topics/resources.md#buffers) that fnd holds for all clients of one node',
+    exceeded: '503 for uploads, and the connections that hold the most are closed',
+  },
   // The default is that of the servers of Node and Bun.
   FND_MAX_REQUEST_HEADER_SIZE: {
     aliases: ['FN_MAX_REQUEST_HEADER_SIZE'],
@@ -407,17 +412,6 @@ const redis = {
     default: '32MiB',
     help: 'output that one client has not read',
     exceeded: 'its commands wait; a subscriber gets an error and is disconnected',
-  },
-  FND_REDIS_MAX_APP_BUFFERS: {
-    default: '256MiB',
-    defaultText: 'or four times `FND_REDIS_MAX_BACKLOG` if that is more',
-    help: 'the [memory](redis-commands.md#buffers) that the connections of one app hold on one node',
-    exceeded: 'the connections that hold the most are closed',
-  },
-  FND_REDIS_MAX_NODE_BUFFERS: {
-    defaultText: 'twice `FND_REDIS_MAX_APP_BUFFERS`',
-    help: 'memory that the connections of all apps hold on one node',
-    exceeded: 'in the app that holds the most, the connections that hold the most are closed',
   },
   FND_REDIS_LISTEN: {
     defaultText: 'a free port on 127.0.0.1',

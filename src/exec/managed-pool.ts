@@ -26,6 +26,7 @@ export interface ManagedPoolOptions extends LifecycleOptions {
   readonly pool: PoolLimits
   /** Absent: only `pool.memoryMbMax` limits memory. */
   readonly hostMemory?: NodeMemoryDeps['host']
+  readonly fitBuffers?: NodeMemoryDeps['fitBuffers']
   readonly onEndedForMemory?: NodeMemoryDeps['onEnded']
 }
 
@@ -68,6 +69,7 @@ export class ManagedPool {
       pool,
       changePool: change => this.changePool(() => change(this.#now())),
       host: options.hostMemory,
+      fitBuffers: options.fitBuffers,
       totalMbMax: options.pool.memoryMbMax,
       specs: this.specs,
       instances: () => this.lifecycle.running.values(),

@@ -9,6 +9,7 @@
  * also where the function's output is kept from callers who may not read it.
  */
 
+import { unchargedBytes } from '../base/buffers.ts'
 import { FndError } from '../base/errors.ts'
 import { type NamedRoute, type Unit, unitOfRoute } from '../base/faults.ts'
 import type { CallRequest, FinishedCall } from '../exec/calls/active-call.ts'
@@ -20,6 +21,7 @@ import {
   asReceived,
   type HttpRequest,
   holdConnection,
+  lacksBuffers,
   wholeBodyOf,
 } from '../http/server/request.ts'
 import { type AnyResponse, cancel, toWebResponse } from '../http/server/response.ts'
@@ -65,8 +67,8 @@ export interface IncomingBody {
 const noBody: IncomingBody = { body: null, length: undefined, isTooLarge: () => false }
 
 /**
- * Throws or rejects with `FndError` when the declared length exceeds the limit or the client
- * disconnects. Returns synchronously if there is nothing to wait for.
+ * Throws or rejects with `FndError` when the declared length exceeds the limit, the app has no
+ * buffers left, or the client disconnects. Returns synchronously if there is nothing to wait for.
  */
 export function incomingBody(
   request: HttpRequest,
@@ -76,10 +78,12 @@ export function incomingBody(
   const bytesMax = limits.requestBytesMax
   if (length === undefined) {
     if (!isChunked || request.body === null) return noBody
+    if (lacksBuffers(request)) throw new FndError('buffers-full')
     return bytesMax === 0 ? { ...noBody, body: request.body } : limitBody(request.body, bytesMax)
   }
   if (bytesMax > 0 && length > bytesMax) throw tooLarge(length, bytesMax)
   if (length === 0) return noBody
+  if (length > unchargedBytes && lacksBuffers(request)) throw new FndError('buffers-full')
   if (length > shortBodyBytesMax) return { ...noBody, body: request.body, length }
   const whole = wholeBodyOf(request)
   return whole === undefined ? readShortBody(request) : shortBody(whole)

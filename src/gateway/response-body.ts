@@ -16,10 +16,10 @@ export function responseFrom(
   head: CallResponseHead,
 ): RawResponse {
   const { status, lines, declaredLength } = head
-  const { body } = fnResponse
+  const { body, memory, isCharged } = fnResponse
   const length = body instanceof Uint8Array ? body.length : fnResponse.length
   if (method !== 'HEAD' && status !== 204 && status !== 205 && status !== 304) {
-    return { status, lines, body, length, ownsPieces: true, memory: fnResponse.memory }
+    return { status, lines, body, length, ownsPieces: true, memory, isCharged }
   }
   if (body instanceof ReadableStream) void discardBody(body)
   // A length of 0 in a response to HEAD would claim that GET has no body.

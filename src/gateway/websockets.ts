@@ -66,7 +66,7 @@ export class WebSockets<Route> implements Invoker<Route> {
     const accepted = await toRawResponse(response)
     const upgrade = (caller: Transport) => {
       this.#open.add(tunnel)
-      void tunnel.run(caller, frames).finally(() => this.#open.delete(tunnel))
+      void tunnel.run(caller, frames, request.appId).finally(() => this.#open.delete(tunnel))
       if (this.#isClosed) tunnel.restart()
       return tunnel
     }

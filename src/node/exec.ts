@@ -60,6 +60,7 @@ import { type ListStarts, shareStarts } from '../rollout/waiting-starts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { sharePassedChecks } from '../uptime/passed-checks.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
+import { openBuffers } from './buffers.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
 import type { NodeLifecycle } from './lifecycle.ts'
 import type { OwnUrls } from './own-url.ts'
@@ -226,6 +227,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   const runner: Runner = new Runner({
     keptTrials,
     hostMemory,
+    fitBuffers: openBuffers(limits.bufferBytes, hostMemory, store.routes, log),
     clock: systemClock,
     ids,
     starter,

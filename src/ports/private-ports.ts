@@ -154,6 +154,7 @@ export class PrivatePorts implements Disposable {
       turns: this.#turns,
       links: peers.portLinks,
       nodeOf: fnId => this.#nodeOf(fnId),
+      appOf: fnId => routes.get(fnId)?.app.id,
       instanceOf: target => this.servers.pick(target),
       lookUp: target => (this.#isDeclared(target) ? undefined : this.#lookUp(target)),
       isEarly: target => this.#open.isEarly(target),

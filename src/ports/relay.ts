@@ -19,6 +19,7 @@ export interface RelayDeps {
   readonly links: Pick<PortLinks, 'accept' | 'connect'>
   /** The node that should run the service; undefined if there is none now. */
   readonly nodeOf: (fnId: string) => number | undefined
+  readonly appOf?: (fnId: string) => string | undefined
   /** The instance on this node that takes the next connection. */
   readonly instanceOf: (target: Target) => TcpPorts | undefined
   /**
@@ -91,6 +92,7 @@ export class Relay implements Disposable {
   async tryJoin(client: Side, target: Target): Promise<boolean> {
     const node = this.#deps.nodeOf(target.fnId)
     if (node === undefined) return false
+    this.#charge(client, target)
     if (node !== this.#deps.nodeId) {
       const streams = await this.#streamsTo(node, linkKeyOf(node, target))
       return streams?.open(target, client) ?? false
@@ -110,10 +112,15 @@ export class Relay implements Disposable {
       : SocketSide.connect(address, this.#deps.turns))
     if (server === undefined) return undefined
     if (instance.stopping.aborted) return void server.close()
+    this.#charge(server, target)
     const servers = this.#serversOf(instance)
     if (!server.isClosed && !this.#deps.lastsUntilExit?.(target)) servers.add(server)
     server.onClosed = () => servers.delete(server)
     return this.#deps.watch?.(target, address.host, server) ?? server
+  }
+
+  #charge(side: Side, { fnId }: Target): void {
+    side.chargeTo?.(this.#deps.appOf?.(fnId) ?? '')
   }
 
   #serversOf(instance: TcpPorts): Set<SocketSide> {

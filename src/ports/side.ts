@@ -5,6 +5,8 @@ export type Failure = 'reset' | 'refused'
 export interface Side {
   /** Set while a datagram should be dropped instead of written. */
   readonly isCongested?: boolean
+  /** Makes what this side cannot send at once draw on the app's share of the buffers. */
+  chargeTo?(appId: string): void
   /** Begins to pass what this side receives to `other`. */
   attach(other: Side): void
   /** Copies what it cannot send at once, and pauses the other side while that is too much. */

@@ -1,10 +1,10 @@
 /** The TCP socket of a client or of an instance, as one side of a relayed connection. */
 
 import type { Socket, SocketHandler } from 'bun'
+import { Claim, type Holder } from '../base/buffers.ts'
 import { reportFault } from '../base/faults.ts'
 import type { Address } from '../base/parse/address.ts'
 import { backoffMs } from '../base/time/backoff.ts'
-import type { Backlog } from './backlog.ts'
 import { hasClientLeft } from './departure.ts'
 import type { Side } from './side.ts'
 import { hasReceivedFin, hasUnacknowledged, setResetOnClose } from './tcp-state.ts'
@@ -24,14 +24,15 @@ const ackPollMs = { min: 2, max: 250 }
 /** Up to this much is read from a waiting client, so that its disconnect is noticed. */
 const earlyBytesMax = 16 * 1024
 
-export class SocketSide implements Side {
+export class SocketSide implements Side, Holder {
   /** Called once. */
   onClosed: (() => void) | undefined
   isClosed = false
   receivedBytes = 0
   sentBytes = 0
-  /** Accounts for the bytes that the socket has not taken yet. */
-  backlog: Backlog | undefined
+  /** Called when the connection is reset because its unsent bytes do not fit the buffers. */
+  onShed: (() => void) | undefined
+  readonly #claim = new Claim(this)
   readonly #socket: Socket<SocketSide>
   readonly #turns: Turns
   readonly #unsent: Buffer[] = []
@@ -167,7 +168,7 @@ export class SocketSide implements Side {
     // The bytes may be a view of a peer's chunk, which is freed after this call.
     this.#unsent.push(Buffer.from(bytes.subarray(sent)))
     this.#other?.pause()
-    this.backlog?.hold(this, bytes.length - sent)
+    this.#claim.resize(this.#claim.bytes + bytes.length - sent)
   }
 
   end(): void {
@@ -189,6 +190,16 @@ export class SocketSide implements Side {
     if (this.isClosed) return
     this.#hasFailed = true
     this.#socket.terminate()
+  }
+
+  chargeTo(appId: string): void {
+    this.#claim.moveTo(appId)
+  }
+
+  shed(): void {
+    this.onShed?.()
+    this.#dropOutput()
+    this.reset()
   }
 
   pause(): void {
@@ -255,7 +266,7 @@ export class SocketSide implements Side {
       if (sent > 0) this.#linger?.refresh()
       if (sent < bytes.length) return void this.#unsent.unshift(bytes.subarray(sent))
     }
-    this.backlog?.release(this)
+    this.#claim.resize(0)
     const isDone = this.#output !== 'open' && this.#hasInputEnded
     if (isDone || this.#closing === 'in-order') return this.#closeInOrder()
     if (this.#output === 'ending') {
@@ -289,7 +300,7 @@ export class SocketSide implements Side {
   #dropOutput(): void {
     this.#output = 'ended'
     this.#unsent.length = 0
-    this.backlog?.release(this)
+    this.#claim.resize(0)
   }
 
   #onInputEnded(): void {

@@ -2,6 +2,7 @@
 
 import { FndError } from '../base/errors.ts'
 import type { ReplicatedBodies } from '../cluster/files/bodies.ts'
+import { free } from '../http/relay.ts'
 import type { Content, FileRef } from '../store/queue/commands.ts'
 import { inlineBytesMax } from '../store/queue/entry.ts'
 
@@ -30,7 +31,10 @@ export class Contents {
     if (this.#freeBytes() < freeBytesMin + bytes) throw new FndError('disk-full')
   }
 
-  /** A file is on a majority of the disks when this resolves. Rejects with `FndError`. */
+  /**
+   * A file is on a majority of the disks when this resolves. The chunks of a stream are freed.
+   * Rejects with `FndError`.
+   */
   async store(
     head: Uint8Array,
     body: Uint8Array | AsyncIterable<Uint8Array>,
@@ -47,7 +51,9 @@ export class Contents {
       bytes += value.length
     }
     try {
-      return { head, body: noBytes, file: await this.#files.put(concatChunks(first, rest), check) }
+      const chunks = concatChunks(first, rest)
+      const file = await this.#files.put(isWhole ? chunks : freeEach(chunks), check)
+      return { head, body: noBytes, file }
     } finally {
       await rest.return()
     }
@@ -73,4 +79,12 @@ export class Contents {
 async function* concatChunks(first: readonly Uint8Array[], rest: AsyncIterable<Uint8Array>) {
   yield* first
   yield* rest
+}
+
+/** Thousands of uploads may wait for the disk, and must not keep what they have written. */
+async function* freeEach(chunks: AsyncIterable<Uint8Array>) {
+  for await (const chunk of chunks) {
+    yield chunk
+    free(chunk)
+  }
 }

@@ -2,12 +2,13 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { ownResponseTo } from './admission.ts'
 import { Call } from './call.ts'
-import { encodeError } from './encode.ts'
+import { encodeError, encodeValue } from './encode.ts'
 import type { HandlerForm } from './forms.ts'
 import { CallOutput } from './output.ts'
 import { pendingWork } from './pending-work.ts'
 import { runningHandlers } from './running.ts'
 import { describeThrown } from './thrown.ts'
+import { BodyTooLargeError } from './whole-body.ts'
 
 type HandlerResult = Response | Promise<Response>
 
@@ -34,6 +35,7 @@ export class Calls {
   }
 
   readonly failure = (error: unknown): Response => {
+    if (error instanceof BodyTooLargeError) return encodeValue({ message: error.message }, 413)
     console.error('Error in function:', error)
     const message = 'Exception in function, consult logs for details'
     return encodeError(502, message, describeThrown(error))

@@ -2,6 +2,7 @@
 
 import { strictTextOf } from '../base/text.ts'
 import type { Call } from './call.ts'
+import { hasFittingLength, readWholeBody } from './whole-body.ts'
 
 type Source = Pick<Call, 'request' | 'hasBody' | 'isUtf8'>
 
@@ -12,9 +13,10 @@ export async function inputFrom({ request, hasBody, isUtf8 }: Source): Promise<u
   const isTextual = isJson || isText(type)
   let content: string | Uint8Array
   if (!hasBody) content = isTextual ? '' : new Uint8Array()
-  else if (isTextual && isUtf8 && !otherCharset.test(type)) content = await request.text()
+  else if (isTextual && isUtf8 && !otherCharset.test(type) && hasFittingLength(request))
+    content = await request.text()
   else {
-    const bytes = new Uint8Array(await request.arrayBuffer())
+    const bytes = new Uint8Array(await readWholeBody(request))
     content = isTextual ? textOrBytesOf(bytes, type) : bytes
   }
   if (!isJson || typeof content !== 'string') return content

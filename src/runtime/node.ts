@@ -7,6 +7,7 @@ import { builtins } from '#builtins'
 import type { CookieInit } from './builtins.ts'
 import { peerOf } from './caller.ts'
 import { textOrBytesOf } from './input.ts'
+import { bodyBytesMax, tooLargeText } from './whole-body.ts'
 
 type Call = (...args: unknown[]) => unknown
 
@@ -52,7 +53,10 @@ export function withHelpers(call: Call): RequestListener {
     addExpressHelpers(response as HelperResponse)
     addRequestHelpers(request)
     const isRead = wants === 'yes' || (wants === 'maybe' && isSmallData(request))
-    if (isRead && !(await addBody(request)) && wants === 'yes')
+    const outcome = isRead && (await addBody(request))
+    if (outcome === 'too-large')
+      return void (response as HelperResponse).status(413).json({ message: tooLargeText() })
+    if (outcome === 'invalid' && wants === 'yes')
       return void response.writeHead(400).end('Invalid JSON')
     const value = await call(request, response)
     // As in micro, the return value is the response, unless one was already sent.
@@ -194,11 +198,20 @@ function fieldsOf(query = ''): Record<string, unknown> {
 }
 
 /** Collects the body on its way into the stream, so that the handler can still read it there. */
-function peekBody(request: IncomingMessage): Promise<Buffer> {
+function peekBody(request: IncomingMessage): Promise<Buffer | 'too-large'> {
   return new Promise((resolve, reject) => {
     const chunks: Uint8Array[] = []
     const push = request.push.bind(request)
+    let bytes = 0
     request.push = (chunk: Uint8Array | null) => {
+      bytes += chunk?.length ?? 0
+      if (bytes > bodyBytesMax()) {
+        // The rest is read and dropped, so that the connection can take its next call.
+        request.push = push
+        request.resume()
+        resolve('too-large')
+        return true
+      }
       if (chunk === null) resolve(Buffer.concat(chunks))
       else chunks.push(chunk)
       push(chunk)
@@ -208,18 +221,20 @@ function peekBody(request: IncomingMessage): Promise<Buffer> {
   })
 }
 
-/** False for a body that is declared as JSON and is not. */
-async function addBody(request: IncomingMessage): Promise<boolean> {
+/** A body is `invalid` if it is declared as JSON and is not. */
+async function addBody(request: IncomingMessage): Promise<'added' | 'invalid' | 'too-large'> {
   const { 'content-length': length, 'transfer-encoding': coding } = request.headers
   const hasBody = Number(length) > 0 || coding !== undefined
+  if (Number(length) > bodyBytesMax()) return 'too-large'
   const rawBody = hasBody ? await peekBody(request) : Buffer.alloc(0)
+  if (rawBody === 'too-large') return rawBody
   const type = (request.headers['content-type'] ?? '').toLowerCase()
   try {
     Object.assign(request, { rawBody, body: bodyOf(rawBody, type) })
-    return true
+    return 'added'
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause
-    return false
+    return 'invalid'
   }
 }
 

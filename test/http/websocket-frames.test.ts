@@ -15,7 +15,7 @@ function serverFrame(first: number, payload: Buffer): Buffer {
   return Buffer.concat([Uint8Array.of(first, ...size), payload])
 }
 
-test('fragments with pings between them are joined, however the bytes are split', async () => {
+test('fragments with pings between them arrive in order, however the bytes are split', async () => {
   const sizes = fc.array(fc.constantFrom(0, 1, 125, 126, 65_535, 65_536), { minLength: 1 })
   const property = fc.property(sizes, fc.integer({ min: 1, max: 5000 }), (lengths, step) => {
     const parts = lengths.map((length, at) => Buffer.alloc(length, `part ${at}`))
@@ -27,12 +27,23 @@ test('fragments with pings between them are joined, however the bytes are split'
     const bytes = Buffer.concat([...frames, ...frames])
     const reader = new MessageReader('server')
     const read = []
+    let message = []
     for (let at = 0; at < bytes.length; at += step) {
       reader.push(bytes.subarray(at, at + step))
       for (let next = reader.next(); next !== undefined; next = reader.next()) {
-        if (typeof next === 'object') read.push(next)
-        else expect(next).toBe('fragment')
+        if (typeof next === 'string') expect(next).toBe('partial')
+        else if (next.opcode === opcodes.ping)
+          read.push({ opcode: next.opcode, payload: next.payload })
+        else {
+          expect(next.opcode).toBe(message.length === 0 ? opcodes.binary : opcodes.continuation)
+          expect(next.isFinal || next.payload.length > 65_536).toBe(true)
+          message.push(next.payload)
+          if (!next.isFinal) continue
+          read.push({ opcode: opcodes.binary, payload: Buffer.concat(message) })
+          message = []
+        }
       }
+      expect(reader.heldBytes).toBeLessThanOrEqual(65_536 + 14)
     }
     const once = [
       ...parts.map(() => ping),
@@ -59,12 +70,37 @@ test.each([
   const reader = new MessageReader('server')
   reader.push(Buffer.from(hex, 'hex'))
   const first = reader.next()
-  expect(first === 'fragment' ? reader.next() : first).toBe(expectedError)
+  expect(first === 'partial' ? reader.next() : first).toBe(expectedError)
 })
 
 test("a client's frames are unmasked, and must have a mask", () => {
   const reader = new MessageReader('client')
   reader.push(Buffer.from('8185010203046060626064' + '8100', 'hex'))
-  expect(reader.next()).toEqual({ opcode: opcodes.text, payload: Buffer.from('abade') })
+  expect(reader.next()).toEqual({
+    opcode: opcodes.text,
+    isFinal: true,
+    payload: Buffer.from('abade'),
+  })
   expect(reader.next()).toBe('malformed')
+})
+
+test.each([
+  ['is passed on', '€', undefined],
+  ['is refused if its last character is cut off', Buffer.from('€').subarray(0, 2), 'not-utf8'],
+])('long masked text that is split inside characters %s', (_, last, error) => {
+  const text = Buffer.concat([Buffer.from('€'.repeat(100_000)), Buffer.from(last)])
+  const key = [0x91, 2, 3, 0xf4]
+  const head = Buffer.from([0x81, 0xff, ...Array(8).fill(0), ...key])
+  head.writeUInt32BE(text.length, 6)
+  const bytes = Buffer.concat([head, text.map((byte, at) => byte ^ (key[at % 4] ?? 0))])
+  const reader = new MessageReader('client')
+  const read = []
+  for (let at = 0; at < bytes.length; at += 33_335) {
+    reader.push(bytes.subarray(at, at + 33_335))
+    for (let next = reader.next(); next !== undefined; next = reader.next()) read.push(next)
+  }
+  expect(read.find(one => typeof one === 'string' && one !== 'partial')).toBe(error)
+  const payloads = read.flatMap(one => (typeof one === 'string' ? [] : [one.payload]))
+  expect(payloads.length).toBeGreaterThan(3)
+  if (error === undefined) expect(Buffer.concat(payloads).equals(text)).toBe(true)
 })

@@ -10,7 +10,6 @@ import { readConfig } from '../../src/config/config.ts'
 import { AF_INET, SOCK_STREAM } from '../../src/linux/constants.ts'
 import { mustSyscall } from '../../src/linux/syscall.ts'
 import type { Metrics } from '../../src/metrics/metrics.ts'
-import { Backlog } from '../../src/ports/backlog.ts'
 import { ClientSource } from '../../src/ports/published/client-source.ts'
 import { limitsFor, portToShrink } from '../../src/ports/published/limits.ts'
 import { PublishedPorts } from '../../src/ports/published/published-ports.ts'
@@ -353,17 +352,4 @@ test('the PROXY header of an IPv6 client has both whole addresses', () => {
   expect(proxyHeaderOf(client, socketNameOf({ host: '::1', port: 25 })).toString('hex', 12)).toBe(
     `2121002420010db8${'7'.padStart(24, '0')}${'1'.padStart(32, '0')}12340019`,
   )
-})
-
-test('a full backlog resets the connection that has been stuck longest', () => {
-  const resets: string[] = []
-  const backlog = new Backlog(10, () => {})
-  const holderOf = (name: string) => ({ reset: () => void resets.push(name) })
-  const [a, b, c] = [holderOf('a'), holderOf('b'), holderOf('c')]
-  backlog.hold(a, 4)
-  backlog.hold(b, 4)
-  backlog.release(a)
-  backlog.hold(a, 4)
-  backlog.hold(c, 4)
-  expect(resets).toEqual(['b'])
 })

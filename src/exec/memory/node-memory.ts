@@ -26,6 +26,8 @@ export interface NodeMemoryDeps extends ReliefDeps {
   readonly nowMs: () => number
   /** Asks for a `sweep` soon. */
   readonly wake: () => void
+  /** Fits fnd's buffers into what the host has free. Returns whether that has freed any. */
+  readonly fitBuffers?: ((freeBytes: number) => boolean) | undefined
   readonly onEnded: ((spec: FnSpec, type: string, reason: string) => void) | undefined
 }
 
@@ -176,6 +178,10 @@ export class NodeMemory {
     const { totalMb } = this.#budget
     if (mustRead) this.#read(nowMs)
     if (mustRead || isHostDue) this.#measure(nowMs)
+    const hasFreed =
+      (mustRead || isHostDue) && this.#deps.fitBuffers?.(-this.#budget.missingMb * 2 ** 20)
+    // No app is ended for what clients have made fnd hold, so the host is read again first.
+    if (hasFreed && this.#budget.hasTime) return this.#readSoon()
     if (mustRead || this.#hasPoolChanged || this.#budget.totalMb !== totalMb) this.#enforce(nowMs)
     this.#dueMs = nowMs + (this.isOvercommitted ? watchfulMs : relaxedMs) * dueShare
   }

@@ -1,8 +1,8 @@
 /** Reads the index and the files of stored trees, and checks each against its hash before use. */
 import { stat } from 'node:fs/promises'
+import { Claim } from '../../base/buffers.ts'
 import { FndError } from '../../base/errors.ts'
 import { joinOrRun, Lanes } from '../../base/serial.ts'
-import { type BufferBudget, BufferShare } from '../../http/buffer-budget.ts'
 import { free } from '../../http/relay.ts'
 import {
   parsePage,
@@ -53,7 +53,6 @@ export class Objects {
   readonly #collected = new FinalizationRegistry<number>(bytes => {
     this.#liveBytes -= bytes
   })
-  readonly #pieceBudget: BufferBudget = { freeBytes: 16 * mib }
   /** The large files that were hashed since they last changed. */
   readonly #checked = new Cache<true>(4 * mib, () => 0)
   readonly #repairs = new Map<string, Promise<void>>()
@@ -88,11 +87,12 @@ export class Objects {
   async open(
     file: StoredFile,
     range?: ByteRange,
+    appId = '',
   ): Promise<Uint8Array | ReadableStream<Uint8Array>> {
     const { hash, id, bytes } = file
     if (!this.#mayKeep(file)) {
       await this.#withRepair(hash, () => this.#checkLarge(file))
-      return this.#stream(id, range ?? { start: 0, end: bytes })
+      return this.#stream(id, range ?? { start: 0, end: bytes }, appId)
     }
     const content = await this.#contents.get(id, () => this.#loadShared(file))
     return range === undefined ? content : content.subarray(range.start, range.end)
@@ -140,13 +140,13 @@ export class Objects {
   }
 
   /** Reads a piece only when it is asked for. A slow client holds no file open. */
-  #stream(id: string, { start, end }: ByteRange): ReadableStream<Uint8Array> {
-    const share = new BufferShare(this.#pieceBudget)
-    const release = (): void => share.resize(0)
+  #stream(id: string, { start, end }: ByteRange, appId = ''): ReadableStream<Uint8Array> {
+    const claim = new Claim(undefined, appId)
+    const release = (): void => claim.resize(0)
     let at = start
     const pull = async (stream: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
-      const bytes = Math.min(end - at, pieceBytes.max, pieceBytes.min + share.bytesMax)
-      share.resize(Math.max(0, bytes - pieceBytes.min))
+      const bytes = Math.min(end - at, pieceBytes.max, pieceBytes.min + claim.optionalBytes)
+      claim.resize(Math.max(0, bytes - pieceBytes.min))
       if (bytes === 0) return stream.close()
       try {
         const piece = await this.#read(id, at, at + bytes)

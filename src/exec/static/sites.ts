@@ -80,7 +80,8 @@ export class Sites {
       return { status: 200, headers, body, length: body.length }
     }
     const length = range === undefined ? file.bytes : range.end - range.start
-    return { status: 200, headers, body: await this.#objects.open(file, range), length }
+    const body = await this.#objects.open(file, range, site.fn.appId)
+    return { status: 200, headers, body, length, isCharged: true }
   }
 
   #headersOf(

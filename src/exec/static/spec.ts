@@ -4,7 +4,7 @@ import { requiresCredential, spaSetting } from '../../model/settings/settings.ts
 /** Everything needed to serve one version of a static site. */
 export interface SiteSpec {
   readonly hash: string
-  readonly fn: Pick<Fn, 'id' | 'updatedMs'>
+  readonly fn: Pick<Fn, 'id' | 'appId' | 'updatedMs'>
   readonly isSpa: boolean
   /** Requests need a credential, so shared caches must not keep the responses. */
   readonly isPrivate: boolean

@@ -13,13 +13,17 @@ import {
   parseHead,
 } from '../wire.ts'
 import { writeNow, writeSoon } from '../write-batch.ts'
-import type { ExchangeLimits, ExchangeSink, FnResponse, OutgoingBody } from './exchange.ts'
+import {
+  type ExchangeLimits,
+  type ExchangeSink,
+  type FnResponse,
+  type OutgoingBody,
+  streamWindowBytes,
+} from './exchange.ts'
 import { ExchangeError, type ExchangeFailure } from './exchange-error.ts'
 import type { LastHead } from './last-head.ts'
 import { sliceBody } from './response-bytes.ts'
 
-/** Bytes of a streamed response buffered for a slow reader before the socket is paused. */
-const streamWindowBytes = 256 * 1024
 /**
  * How long a full window counts as progress. Socket buffers hide megabytes, so a slow reader may
  * seem to have stopped for minutes.

@@ -3,6 +3,9 @@
 import type { TriggerRequest } from '../trigger-request.ts'
 import type { ExchangeFailure } from './exchange-error.ts'
 
+/** Bytes of a streamed response buffered for a slow reader before the socket is paused. */
+export const streamWindowBytes = 256 * 1024
+
 export interface FnResponse {
   readonly status: number
   /** Name and value alternate, as sent. */
@@ -11,6 +14,8 @@ export interface FnResponse {
   readonly length: number | undefined
   /** The whole body when it came with the head, else a stream. */
   readonly body: Uint8Array | ReadableStream<Uint8Array>
+  /** The stream charges its pieces to the budget of buffers itself. */
+  readonly isCharged?: boolean
   /** The buffer that a whole body is in, if it may be freed once that has been sent. */
   readonly memory?: Uint8Array | undefined
 }

@@ -1,5 +1,6 @@
 /** One HTTP/1.x connection of a client. Pipelined requests are served one after the other. */
 
+import { Claim, type Holder } from '../../base/buffers.ts'
 import { free, isExpected } from '../relay.ts'
 import { headEnd } from '../wire.ts'
 import { writeNow, writeSoon } from '../write-batch.ts'
@@ -20,7 +21,14 @@ import {
   type RequestErrorKind,
   type Scheme,
 } from './request-head.ts'
-import { cancel, hasNoBody, pump, type RawResponse, requestErrorResponse } from './response.ts'
+import {
+  cancel,
+  hasNoBody,
+  ownBytesOf,
+  pump,
+  type RawResponse,
+  requestErrorResponse,
+} from './response.ts'
 import { statusAndDate } from './status-line.ts'
 import type { Receiver, Transport } from './transport.ts'
 
@@ -37,7 +45,7 @@ const proxyHeaders = ['x-forwarded-for', 'x-forwarded-proto', 'x-real-ip', 'forw
 /** The progress of the response to the current request. */
 type Phase = 'idle' | 'awaited' | 'probed' | 'chunked' | 'unframed' | 'sent' | 'over'
 
-export class Http1Connection implements Connection, Receiver, InterimSender {
+export class Http1Connection implements Connection, Receiver, InterimSender, Holder {
   readonly #server: ServerContext
   readonly #transport: Transport
   readonly #address: string
@@ -51,6 +59,8 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
   #body: RequestBody | undefined
   /** A whole response that waits for the end of the turn. */
   #pending: RawResponse | undefined
+  /** For a whole response that the client has not taken. */
+  #claim: Claim | undefined
   #upgraded: Receiver | undefined
   #isUsed = false
   #isHttp10 = false
@@ -135,6 +145,13 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     else this.#close()
   }
 
+  shed(): void {
+    this.#request?.release(true)
+    if (this.#phase === 'awaited') return this.#refuse('memory')
+    this.#abort()
+    this.#transport.destroy()
+  }
+
   sweep(): void {
     if (this.#upgraded !== undefined) return
     const { progress } = this.#transport
@@ -179,7 +196,8 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     if (typeof head === 'string') return this.#refuse(head)
     this.#isHttp10 = head.isHttp10
     this.#isKeepAlive = head.isKeepAlive
-    const body = head.framing === 0 ? undefined : new RequestBody(head.framing, this.#transport)
+    const body =
+      head.framing === 0 ? undefined : new RequestBody(head.framing, this.#transport, this)
     const request = new ServerRequest(head, this.#address, body, this)
     this.#request = request
     this.#isUsed = true
@@ -265,7 +283,10 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
       )
     } else if (body instanceof Uint8Array) {
       this.#transport.write(this.#headOf(response, `Content-Length: ${body.length}\r\n`), body)
-      if (response.memory && this.#transport.drained() === undefined) free(response.memory)
+      if (this.#transport.drained() !== undefined) {
+        this.#claim = new Claim(this, request.appId)
+        this.#claim.resize(ownBytesOf(response))
+      } else if (response.memory) free(response.memory)
     } else return void this.#stream(response, body, request).catch(this.#failed)
     this.#finishResponse()
   }
@@ -293,7 +314,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     const head = this.#headOf(response, isUntilClose ? '' : framing)
     this.#phase = isChunked ? 'chunked' : 'unframed'
     transport.write(head)
-    const isWhole = await pump(body, response, request, piece => {
+    const isWhole = await pump(body, response, request, this, piece => {
       if (isChunked) transport.write(`${piece.length.toString(16)}\r\n`, piece, '\r\n')
       else transport.write('', piece)
       return transport.drained()
@@ -314,6 +335,8 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     const drained = this.#transport.drained()
     if (drained !== undefined)
       return void drained.then(() => this.#finishResponse()).catch(this.#failed)
+    this.#request.release()
+    this.#claim?.resize(0)
     this.#request = undefined
     this.#phase = 'idle'
     if (!this.#isKeepAlive) this.#close()
@@ -327,6 +350,7 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
       this.#close()
       return upgrade(this.#transport).closed()
     }
+    this.#request?.release()
     this.#request = undefined
     this.#phase = 'over'
     this.#transport.write(`${statusAndDate(101, Date.now())}${response.lines}\r\n`)
@@ -348,6 +372,8 @@ export class Http1Connection implements Connection, Receiver, InterimSender {
     this.#input = nothing
     this.#body?.drop()
     this.#body = undefined
+    this.#claim?.resize(0)
+    request?.release()
     request?.abort()
   }
 }

@@ -1,9 +1,13 @@
 /** Buffers the body of a request as it arrives. A stream is created only on demand. */
+import { Claim, type Holder, unchargedBytes } from '../../base/buffers.ts'
+import { free } from '../relay.ts'
 import { ChunkedDecoder } from '../wire.ts'
 import type { Transport } from './transport.ts'
 
 /** Unread bytes at which the connection is paused. */
 const windowBytes = 256 * 1024
+/** The same before the first read, as for a call that waits, and while memory is tight. */
+const smallWindowBytes = 16 * 1024
 /** What a piece costs besides its bytes, so that tiny pieces fill the window too. */
 const pieceOverhead = 256
 const nothing = Buffer.alloc(0)
@@ -18,10 +22,17 @@ export interface InterimSender {
 
 export class RequestBody {
   readonly #flow: Flow
+  readonly #holder: Holder
   readonly #decoder: ChunkedDecoder | undefined
   #left: number
   #pieces: Uint8Array[] = []
   #unreadBytes = 0
+  /** What the reader still has: its last piece, or all that it has collected. */
+  #lentBytes = 0
+  #reader: 'none' | 'streams' | 'collects' = 'none'
+  #appId = ''
+  #claim: Claim | undefined
+  #isReleased = false
   #state: 'arriving' | 'complete' | 'dropped' = 'arriving'
   #wake: (() => void) | undefined
   #stream: ReadableStream<Uint8Array> | undefined
@@ -29,8 +40,9 @@ export class RequestBody {
   #interim: InterimSender | undefined
 
   /** A body of infinite length is finished by calling `complete`. */
-  constructor(framing: number | 'chunked', flow: Flow) {
+  constructor(framing: number | 'chunked', flow: Flow, holder: Holder) {
     this.#flow = flow
+    this.#holder = holder
     this.#decoder = framing === 'chunked' ? new ChunkedDecoder() : undefined
     this.#left = framing === 'chunked' ? 0 : framing
   }
@@ -64,6 +76,28 @@ export class RequestBody {
     return this.#unreadBytes
   }
 
+  get appId(): string {
+    return this.#appId
+  }
+
+  /** Draws on this app's share of the buffers from now on. */
+  chargeTo(appId: string): void {
+    this.#appId = appId
+    this.#claim?.moveTo(appId)
+  }
+
+  /** Must be called when the request is over. */
+  release(): void {
+    this.#isReleased = true
+    this.#claim?.resize(0)
+  }
+
+  /** Like `drop`, but also discards a complete body. */
+  discard(): void {
+    if (this.#state === 'complete') this.#state = 'arriving'
+    this.drop()
+  }
+
   get awaitsContinue(): boolean {
     return this.#interim !== undefined
   }
@@ -86,14 +120,18 @@ export class RequestBody {
   /** The body, if it has arrived in one piece and is still unread. */
   get whole(): Uint8Array | undefined {
     const isWhole = this.#state === 'complete' && this.#pieces.length === 1
-    return isWhole && this.#stream === undefined ? this.#pieces[0] : undefined
+    if (!isWhole || this.#stream !== undefined) return undefined
+    this.#handOver()
+    return this.#pieces[0]
   }
 
   async bytes(): Promise<Uint8Array> {
     const { whole } = this
     if (whole !== undefined) return whole
+    this.#reader = 'collects'
     const sink = new Bun.ArrayBufferSink()
     for (let piece = await this.#next(); piece; piece = await this.#next()) sink.write(piece)
+    this.#handOver()
     return new Uint8Array(sink.end())
   }
 
@@ -112,38 +150,71 @@ export class RequestBody {
     return this.#stream
   }
 
+  /** Closing the connection would not free a body that its handler has whole. */
+  #handOver(): void {
+    if (this.#claim !== undefined) this.#claim.holder = undefined
+  }
+
+  #charge(): void {
+    const bytes = this.#isReleased ? 0 : this.#unreadBytes + this.#lentBytes
+    if (bytes > unchargedBytes) this.#claim ??= new Claim(this.#holder, this.#appId)
+    this.#claim?.resize(bytes)
+  }
+
   #add(piece: Uint8Array): void {
-    if (this.#state !== 'arriving') return
+    if (this.#state !== 'arriving') return free(piece)
     // A few bytes between long chunk extensions must not keep all of them in memory.
     const isSparse = this.#decoder !== undefined && piece.length * 2 < piece.buffer.byteLength
     this.#pieces.push(isSparse ? new Uint8Array(piece) : piece)
     this.#unreadBytes += piece.length
-    if (this.#unreadBytes + this.#pieces.length * pieceOverhead > windowBytes) this.#flow.pause()
+    this.#charge()
+    const heldBytes = this.#unreadBytes + this.#pieces.length * pieceOverhead
+    const isLast = this.#decoder === undefined && this.#left === 0
+    if (heldBytes > smallWindowBytes && !isLast && !this.#mayReadAhead(heldBytes))
+      this.#flow.pause()
     this.#wake?.()
+  }
+
+  #mayReadAhead(heldBytes: number): boolean {
+    return heldBytes <= windowBytes && this.#reader !== 'none' && this.#claim?.isTight !== true
   }
 
   #settle(state: 'complete' | 'dropped', resumes = true): void {
     if (this.#state !== 'arriving') return
     this.#state = state
     if (state === 'dropped') {
-      this.#pieces = []
+      for (const piece of this.#pieces.splice(0)) free(piece)
       this.#unreadBytes = 0
+      this.#lentBytes = 0
+      this.#charge()
     }
     if (resumes) this.#flow.resume()
     this.#wake?.()
   }
 
   async #next(): Promise<Uint8Array | undefined> {
+    if (this.#reader !== 'collects') {
+      this.#reader = 'streams'
+      this.#lentBytes = 0
+      this.#charge()
+    }
     while (this.#pieces.length === 0 && this.#state === 'arriving') {
       this.sendContinue()
       await new Promise<void>(resolve => {
         this.#wake = resolve
-        this.#flow.resume()
+        if (this.#claim === undefined) this.#flow.resume()
+        else this.#claim.whenReadable(() => this.#resume())
       })
     }
     if (this.#state === 'dropped') throw new DOMException('The request was aborted', 'AbortError')
     const piece = this.#pieces.shift()
-    if (piece !== undefined) this.#unreadBytes -= piece.length
+    this.#unreadBytes -= piece?.length ?? 0
+    this.#lentBytes += piece?.length ?? 0
     return piece
+  }
+
+  /** Once the body has ended, the connection decides when to read. */
+  #resume(): void {
+    if (this.#state === 'arriving') this.#flow.resume()
   }
 }

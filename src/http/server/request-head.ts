@@ -36,6 +36,7 @@ export const requestErrors = {
   method: [501, 'The method is unknown; methods are in capitals'],
   tunnel: [501, 'CONNECT is not supported: fnd opens no tunnels'],
   coding: [501, 'Only the transfer coding chunked is supported'],
+  memory: [503, 'The node has no memory to spare for this upload; try again'],
   version: [505, 'The HTTP version is not supported; use HTTP/1.1'],
 } as const
 

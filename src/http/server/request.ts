@@ -1,4 +1,5 @@
 /** The lightweight request of the call path, and its conversion to a `Request` for the router. */
+import { buffers } from '../../base/buffers.ts'
 import type { InterimSender, RequestBody } from './request-body.ts'
 import type { RequestHead, RequestHeaders } from './request-head.ts'
 
@@ -16,7 +17,7 @@ export interface HttpRequest {
 
 /** The function that a request is for. */
 export interface Callee {
-  readonly app: { readonly name: string }
+  readonly app: { readonly id: string; readonly name: string }
   readonly fn: { readonly name: string }
 }
 
@@ -70,6 +71,22 @@ export class ServerRequest implements HttpRequest {
   get signal(): AbortSignal {
     this.#abortController ??= new AbortController()
     return this.#abortController.signal
+  }
+
+  /** The app whose share of the buffers the request draws on. */
+  get appId(): string {
+    return this.callee?.app.id ?? ''
+  }
+
+  setCallee(callee: Callee): void {
+    this.callee = callee
+    this.#body?.chargeTo(callee.app.id)
+  }
+
+  /** Must be called when the request is over. With `discards`, its unread body is freed too. */
+  release(discards = false): void {
+    if (discards) this.#body?.discard()
+    this.#body?.release()
   }
 
   /** Sends `103 Early Hints` with these header lines. */
@@ -142,10 +159,14 @@ export function callsBaseOf(request: HttpRequest): string | undefined {
   return originalOf(request)?.callsBase
 }
 
-/** Records the function for the access log. */
+/** Records the function for the access log, and for the budget of buffers. */
 export function noteCallee(request: HttpRequest, callee: Callee): void {
-  const original = originalOf(request)
-  if (original !== undefined) original.callee = callee
+  originalOf(request)?.setCallee(callee)
+}
+
+/** Whether the request's app has no room for another upload. */
+export function lacksBuffers(request: HttpRequest): boolean {
+  return buffers.isSpent(originalOf(request)?.appId ?? '')
 }
 
 /** Suspends the idle timeout of the request's connection, at most until its response is sent. */

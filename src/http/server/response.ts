@@ -1,4 +1,6 @@
 /** A response as the server sends it, and its conversion from and to the web's `Response`. */
+import { Claim, type Holder, unchargedBytes } from '../../base/buffers.ts'
+import { streamWindowBytes } from '../client/exchange.ts'
 import { isEventStream } from '../content.ts'
 import { isHopByHop } from '../headers.ts'
 import { free } from '../relay.ts'
@@ -15,6 +17,8 @@ export interface RawResponse {
   readonly length: number | undefined
   /** The pieces of the stream own their memory, which is freed when they are sent. */
   readonly ownsPieces?: boolean
+  /** The stream charges its pieces to the budget of buffers itself. */
+  readonly isCharged?: boolean | undefined
   /** Is freed once a whole body has been sent. */
   readonly memory?: Uint8Array | undefined
   /** Takes over the connection after a 101. */
@@ -135,16 +139,30 @@ export function cancel(body: Uint8Array | { cancel(): Promise<void> }): void {
   if ('cancel' in body) body.cancel().catch(() => undefined)
 }
 
+/** Shorter bodies without memory of their own are the cached files of static sites. */
+const sharedBytesMax = 256 * 1024
+
+/** The memory that a whole body takes for this response alone. */
+export function ownBytesOf({ body, memory }: RawResponse): number {
+  const bytes = body instanceof Uint8Array ? body.length : 0
+  return memory !== undefined || bytes > sharedBytesMax ? bytes : 0
+}
+
 /** Sends a streamed body at the pace of `send`. False if it was aborted or had the wrong length. */
 export async function pump(
   body: ReadableStream<Uint8Array>,
-  { lines, length, ownsPieces }: RawResponse,
+  { lines, length, ownsPieces, isCharged }: RawResponse,
   request: ServerRequest,
+  holder: Holder,
   send: (piece: Uint8Array) => Promise<void> | undefined,
 ): Promise<boolean> {
   const reader = body.getReader()
   const { signal, method } = request
-  const end = () => cancel(reader)
+  const claim = new Claim(holder, request.appId)
+  const end = () => {
+    claim.resize(0)
+    cancel(reader)
+  }
   signal.addEventListener('abort', end)
   if (length === undefined && isEventStream(method, /^content-type: (.*)/im.exec(lines)?.[1])) {
     request.isEndless = true
@@ -156,7 +174,14 @@ export async function pump(
     if (done) return !signal.aborted && (length === undefined || bytes === length)
     bytes += value.length
     if (length !== undefined && bytes > length) break
-    if (value.length > 0) await send(value)
+    const sending = value.length > 0 ? send(value) : undefined
+    if (sending !== undefined && value.length > unchargedBytes && !isCharged && !signal.aborted) {
+      // While the client is slow, the stream's source fills its window too.
+      const aheadBytes = Math.min(streamWindowBytes, (length ?? Infinity) - bytes)
+      claim.resize(value.length + aheadBytes)
+    }
+    await sending
+    claim.resize(0)
     if (ownsPieces === true && !signal.aborted) free(value)
   }
   cancel(reader)

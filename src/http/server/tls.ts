@@ -1,6 +1,5 @@
 /** Terminates TLS. New certificates apply to new handshakes; open connections are unaffected. */
 import { createSecureContext, type SecureContext } from 'node:tls'
-import type { BufferBudget } from '../buffer-budget.ts'
 import type { ServerContext } from './connections.ts'
 import { HandshakeQueue } from './handshake-queue.ts'
 import { Http1Connection } from './http1.ts'
@@ -27,8 +26,6 @@ export class TlsTerminator {
   /** As ALPN lists them: each after its length. */
   readonly #protocols: Buffer
   readonly #handshakes = new HandshakeQueue()
-  /** For the windows of HTTP/2 uploads, on all ports of the node. */
-  readonly #uploadBudget: BufferBudget = { freeBytes: 64 * 1024 * 1024 }
   /** By name, `*.example.com` included; `''` is the default. */
   #contexts = new Map<string, SecureContext>()
 
@@ -49,7 +46,7 @@ export class TlsTerminator {
 
   accept(server: ServerContext, transport: TcpTransport, address: string): void {
     this.secure(transport, address, server.idleMs || handshakeMsMax, protocol => {
-      if (protocol === 'h2') new Http2Connection(server, transport, address, this.#uploadBudget)
+      if (protocol === 'h2') new Http2Connection(server, transport, address)
       else new Http1Connection(server, transport, address, 'https')
     })
   }

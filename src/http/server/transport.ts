@@ -1,6 +1,7 @@
 /** A client's connection as bytes with backpressure both ways, and its implementation for TCP. */
 import type { SecureContext } from 'node:tls'
 import type { Socket, SocketHandler } from 'bun'
+import { free } from '../relay.ts'
 
 export interface Receiver {
   /** The receiver owns the bytes. */
@@ -73,6 +74,7 @@ export class TcpTransport implements Transport {
         if (own === undefined) return
         own.progress += 1
         if (own.#state === 'open') own.receiver?.data(bytes)
+        else free(bytes)
       },
       end: ({ data: own }) => {
         if (own !== undefined) own.#ended()

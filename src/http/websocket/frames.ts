@@ -3,6 +3,7 @@
  * available under Bun.
  */
 import { isUtf8 } from 'node:buffer'
+import { assert } from '../../base/errors.ts'
 
 /** The frames of a client are masked. */
 type Sender = 'client' | 'server'
@@ -16,12 +17,18 @@ export const closeCodes = {
   'too-large': 1009,
   failed: 1011,
   restart: 1012,
+  overloaded: 1013,
 } as const
 
 const messageBytesMax = 16 * 1024 * 1024
 
-export interface Message {
+/** A longer message is passed on in fragments as it arrives, so that fnd holds little of it. */
+const joinedBytesMax = 64 * 1024
+
+export interface Frame {
+  /** `continuation` for all fragments of a message but the first. */
   readonly opcode: number
+  readonly isFinal: boolean
   readonly payload: Buffer
 }
 
@@ -31,66 +38,47 @@ const finalBit = 0x80
 const maskBit = 0x80
 const keyBytes = 4
 const shortBytesMax = 125
+const nothing: Buffer = Buffer.alloc(0)
 
 /**
  * As a client fnd masks with zeros: masks protect proxies that might take frames for HTTP, and
  * there is none between fnd and a function.
  */
-export function frameHead(opcode: number, length: number, sender: Sender): Buffer {
+function frameHead(opcode: number, length: number, sender: Sender, isFinal = true): Buffer {
   const extra = length <= shortBytesMax ? 0 : length <= 0xffff ? 2 : 8
   const head = Buffer.alloc(2 + extra + (sender === 'client' ? keyBytes : 0))
-  head[0] = finalBit | opcode
+  head[0] = (isFinal ? finalBit : 0) | opcode
   head[1] = (sender === 'client' ? maskBit : 0) | (extra === 0 ? length : extra === 2 ? 126 : 127)
   if (extra === 2) head.writeUInt16BE(length, 2)
   if (extra === 8) head.writeUInt32BE(length, 6)
   return head
 }
 
-export function clientFrame(opcode: number, payload: Uint8Array): Uint8Array {
-  return Buffer.concat([frameHead(opcode, payload.length, 'client'), payload])
+/** Returns the frames in one buffer of its own. */
+export function encodeFrames(frames: readonly Frame[], sender: Sender): Buffer {
+  return Buffer.concat(
+    frames.flatMap(({ opcode, isFinal, payload }) => [
+      frameHead(opcode, payload.length, sender, isFinal),
+      payload,
+    ]),
+  )
 }
 
 export function closePayload(code: number, reason = ''): Buffer {
   return Buffer.concat([Uint8Array.of(code >> 8, code & 0xff), Buffer.from(reason)])
 }
 
-/** Bytes that are appended at the end and taken from the front, in amortised linear time. */
-class ByteQueue {
-  #memory: Buffer = Buffer.alloc(0)
-  #length = 0
-
-  get bytes(): Buffer {
-    return this.#memory.subarray(0, this.#length)
-  }
-
-  push(piece: Uint8Array): void {
-    const length = this.#length + piece.length
-    if (length > this.#memory.length) {
-      this.#memory = Buffer.concat([this.bytes], this.#length + length)
-    }
-    this.#memory.set(piece, this.#length)
-    this.#length = length
-  }
-
-  take(count = this.#length): Buffer {
-    const taken = this.#memory.subarray(0, count)
-    this.#length -= count
-    this.#memory = this.#length === 0 ? Buffer.alloc(0) : this.#memory.subarray(count)
-    return taken
-  }
-}
-
 interface FrameHead {
   readonly opcode: number
   readonly isFinal: boolean
-  /** Where the masking key, or else the payload, begins. */
+  /** Where the payload begins. A client's masking key is just before that. */
   readonly start: number
   readonly length: number
 }
 
 /** Undefined while the head is incomplete. */
 function headOf(bytes: Buffer, sender: Sender): FrameHead | 'malformed' | undefined {
-  const [first, marked] = bytes
+  const [first, marked] = [bytes[0], bytes[1]]
   if (first === undefined || marked === undefined) return undefined
   const second = marked & ~maskBit
   // With the reserved bits, so that a frame that sets one has no known opcode.
@@ -99,60 +87,145 @@ function headOf(bytes: Buffer, sender: Sender): FrameHead | 'malformed' | undefi
   const isControl = opcode >= opcodes.close && opcode <= opcodes.pong
   const isValid = isControl ? isFinal && second <= shortBytesMax : opcode <= opcodes.binary
   if (!isValid || marked >= maskBit !== (sender === 'client')) return 'malformed'
-  if (second <= shortBytesMax) return { opcode, isFinal, start: 2, length: second }
-  const start = second === 126 ? 4 : 10
-  if (bytes.length < start) return undefined
-  const length = start === 4 ? bytes.readUInt16BE(2) : Number(bytes.readBigUInt64BE(2))
+  const lengthEnd = second <= shortBytesMax ? 2 : second === 126 ? 4 : 10
+  if (bytes.length < lengthEnd) return undefined
+  const start = lengthEnd + (sender === 'client' ? keyBytes : 0)
+  if (lengthEnd === 2) return { opcode, isFinal, start, length: second }
+  const length = lengthEnd === 4 ? bytes.readUInt16BE(2) : Number(bytes.readBigUInt64BE(2))
   return { opcode, isFinal, start, length }
 }
 
-function unmask(payload: Buffer, key: Buffer): void {
-  for (let at = 0; at < payload.length; at++) payload[at] = (payload[at] ?? 0) ^ (key[at & 3] ?? 0)
+/** `key` has its first byte in the lowest bits. Returns the key for the bytes that follow. */
+function unmask(payload: Buffer, key: number): number {
+  if (key === 0) return 0
+  for (let at = 0; at < payload.length; at++)
+    payload[at] = (payload[at] ?? 0) ^ (key >>> (8 * (at & 3)))
+  const bits = 8 * (payload.length & 3)
+  return bits === 0 ? key : (key >>> bits) | (key << (32 - bits))
 }
 
-function validateMessage(opcode: number, payload: Buffer): Message | FrameError {
+function controlFrame(opcode: number, payload: Buffer): Frame | FrameError {
   if (opcode === opcodes.close && payload.length > 0) {
     const code = payload.length < 2 ? 0 : payload.readUInt16BE(0)
     const isDefined = (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014)
     if (!isDefined && (code < 3000 || code > 4999)) return 'malformed'
     if (!isUtf8(payload.subarray(2))) return 'not-utf8'
   }
-  return opcode === opcodes.text && !isUtf8(payload) ? 'not-utf8' : { opcode, payload }
+  // The payload may be kept, as for a pong, and must not keep all of its piece in memory.
+  return { opcode, isFinal: true, payload: Buffer.from(payload) }
 }
 
-/** Reads frames from pieces of any size, and joins fragments to messages. */
+/** The message under way. */
+class Message {
+  /** The length that its frames have declared so far. */
+  declaredBytes = 0
+  /** What has arrived and was not passed on. */
+  heldBytes = 0
+  readonly #opcode: number
+  #held: Bun.ArrayBufferSink | undefined
+  #hasBegun = false
+  #decoder: TextDecoder | undefined
+
+  constructor(opcode: number) {
+    this.#opcode = opcode
+  }
+
+  /** Returns the frame to pass on, once the message has ended or has become long. */
+  add(piece: Buffer, isFinal: boolean): Frame | 'not-utf8' | 'partial' {
+    const isDue = isFinal || this.heldBytes + piece.length > joinedBytesMax
+    if (!isDue || this.#held !== undefined) {
+      this.#held ??= new Bun.ArrayBufferSink()
+      this.#held.write(piece)
+      this.heldBytes += piece.length
+    }
+    if (!isDue) return 'partial'
+    const payload = this.#held === undefined ? piece : Buffer.from(this.#held.end() as ArrayBuffer)
+    if (this.#opcode === opcodes.text && !this.#isText(payload, isFinal)) return 'not-utf8'
+    const opcode = this.#hasBegun ? opcodes.continuation : this.#opcode
+    this.#held = undefined
+    this.heldBytes = 0
+    this.#hasBegun = true
+    return { opcode, isFinal, payload }
+  }
+
+  #isText(payload: Buffer, isFinal: boolean): boolean {
+    if (isFinal && !this.#hasBegun) return isUtf8(payload)
+    // A fragment may end inside a character.
+    this.#decoder ??= new TextDecoder('utf-8', { fatal: true })
+    try {
+      this.#decoder.decode(payload, { stream: !isFinal })
+      return true
+    } catch {
+      return false
+    }
+  }
+}
+
+/** Reads frames from pieces of any size. It joins short fragments, and splits long frames. */
 export class MessageReader {
-  readonly #unread = new ByteQueue()
-  readonly #fragments = new ByteQueue()
-  /** The opcode of the fragmented message under way. */
-  #opcode: number | undefined
   readonly #sender: Sender
+  #unread = nothing
+  #message: Message | undefined
+  /** The frame of that message whose payload is arriving. */
+  #frame: { readonly isFinal: boolean; leftBytes: number; key: number } | undefined
 
   constructor(sender: Sender) {
     this.#sender = sender
   }
 
-  push(piece: Uint8Array): void {
-    this.#unread.push(piece)
+  get heldBytes(): number {
+    return this.#unread.length + (this.#message?.heldBytes ?? 0)
   }
 
-  /** Reads one frame. Undefined when more bytes are needed. */
-  next(): Message | 'fragment' | FrameError | undefined {
-    const { bytes } = this.#unread
+  /** Takes ownership of the piece. The payloads of frames may be parts of it. */
+  push(piece: Buffer): void {
+    this.#unread = this.#unread.length === 0 ? piece : Buffer.concat([this.#unread, piece])
+  }
+
+  /** Reads at most one frame. Undefined when more bytes are needed. */
+  next(): Frame | 'partial' | FrameError | undefined {
+    if (this.#frame !== undefined) return this.#unread.length > 0 ? this.#readPayload() : undefined
+    const bytes = this.#unread
     const head = headOf(bytes, this.#sender)
-    if (typeof head !== 'object') return head
-    const { opcode, isFinal, length } = head
-    const start = head.start + (this.#sender === 'client' ? keyBytes : 0)
-    if (this.#fragments.bytes.length + length > messageBytesMax) return 'too-large'
-    if (bytes.length < start + length) return undefined
-    const payload = this.#unread.take(start + length).subarray(start)
-    if (start > head.start) unmask(payload, bytes.subarray(head.start, start))
-    if (opcode >= opcodes.close) return validateMessage(opcode, payload)
-    const begun = this.#opcode
-    if ((opcode === opcodes.continuation) === (begun === undefined)) return 'malformed'
-    if (isFinal && begun === undefined) return validateMessage(opcode, payload)
-    this.#fragments.push(payload)
-    this.#opcode = isFinal ? undefined : (begun ?? opcode)
-    return isFinal ? validateMessage(begun ?? opcode, this.#fragments.take()) : 'fragment'
+    if (head === 'malformed') return head
+    const isControl = head !== undefined && head.opcode >= opcodes.close
+    const declaredBytes = (this.#message?.declaredBytes ?? 0) + (head?.length ?? 0)
+    if (!isControl && declaredBytes > messageBytesMax) return 'too-large'
+    if (head === undefined || bytes.length < head.start + (isControl ? head.length : 0)) {
+      // These few bytes must not keep all of their piece in memory.
+      this.#unread = bytes.length === 0 ? nothing : Buffer.from(bytes)
+      return undefined
+    }
+    const { opcode, isFinal, start, length } = head
+    const key = this.#sender === 'client' ? bytes.readInt32LE(start - keyBytes) : 0
+    this.#take(start)
+    if (isControl) {
+      const payload = this.#take(length)
+      unmask(payload, key)
+      return controlFrame(opcode, payload)
+    }
+    if ((opcode === opcodes.continuation) === (this.#message === undefined)) return 'malformed'
+    this.#message ??= new Message(opcode)
+    this.#message.declaredBytes = declaredBytes
+    this.#frame = { isFinal, leftBytes: length, key }
+    return this.#readPayload()
+  }
+
+  #readPayload(): Frame | 'partial' | FrameError {
+    const [frame, message] = [this.#frame, this.#message]
+    assert(frame !== undefined && message !== undefined, 'a payload belongs to a message')
+    const piece = this.#take(frame.leftBytes)
+    frame.key = unmask(piece, frame.key)
+    frame.leftBytes -= piece.length
+    if (frame.leftBytes === 0) this.#frame = undefined
+    const isFinal = frame.isFinal && frame.leftBytes === 0
+    if (isFinal) this.#message = undefined
+    return message.add(piece, isFinal)
+  }
+
+  #take(bytesMax: number): Buffer {
+    const bytes = this.#unread
+    this.#unread = bytesMax >= bytes.length ? nothing : bytes.subarray(bytesMax)
+    return bytesMax >= bytes.length ? bytes : bytes.subarray(0, bytesMax)
   }
 }

@@ -1,15 +1,19 @@
 /**
- * Relays a WebSocket between a caller and a function, message by message, so that fnd can close it
+ * Relays a WebSocket between a caller and a function, frame by frame, so that fnd can close it
  * cleanly at any time. Backpressure applies in both directions.
  */
+import { Claim, type Holder, unchargedBytes } from '../../base/buffers.ts'
+import { streamWindowBytes } from '../client/exchange.ts'
+import { ExchangeError } from '../client/exchange-error.ts'
 import { free, isExpected } from '../relay.ts'
-import { cancel, noBytes } from '../server/response.ts'
+import { cancel } from '../server/response.ts'
 import type { Receiver, Transport } from '../server/transport.ts'
 import {
-  clientFrame,
   closeCodes,
   closePayload,
-  frameHead,
+  encodeFrames,
+  type Frame,
+  type FrameError,
   MessageReader,
   opcodes,
 } from './frames.ts'
@@ -28,11 +32,22 @@ const flushWaitMs = 60_000
 /** Frames read before other connections get a turn: one piece may hold 80,000 empty ones. */
 const framesPerTurn = 128
 const goingAway = closePayload(closeCodes.goingAway)
+const tryLater = closePayload(closeCodes.overloaded, 'the node has no memory for this connection')
 
-export class Tunnel implements Receiver {
+function control(opcode: number, payload: Buffer = Buffer.alloc(0)): Frame[] {
+  return [{ opcode, isFinal: true, payload }]
+}
+
+export class Tunnel implements Receiver, Holder {
   /** Frames for the function. */
   readonly outgoing: ReadableStream<Uint8Array>
   readonly #fromCaller = new MessageReader('client')
+  readonly #fromFunction = new MessageReader('server')
+  readonly #claim = new Claim(this)
+  /** The size of the last piece. While others are queued, the function has not taken one such. */
+  #forwardedBytes = 0
+  /** What waits for a slow caller. */
+  #unsentBytes = 0
   #sink: ReadableStreamDefaultController<Uint8Array> | undefined
   #incoming: ReadableStreamDefaultReader<Uint8Array> | undefined
   /** Set while the connection is open. */
@@ -64,19 +79,25 @@ export class Tunnel implements Receiver {
   }
 
   /** Relays the function's frames until either side closes. */
-  async run(caller: Transport, frames: ReadableStream<Uint8Array>): Promise<void> {
+  async run(caller: Transport, frames: ReadableStream<Uint8Array>, appId = ''): Promise<void> {
+    this.#claim.moveTo(appId)
     const incoming = frames.getReader() as ReadableStreamDefaultReader<Uint8Array>
     this.#incoming = incoming
     this.#caller = caller
     this.#pinger = setInterval(() => this.#checkCaller(), checkEveryMs).unref()
-    const messages = new MessageReader('server')
     try {
       for (let read = await incoming.read(); !read.done; read = await incoming.read()) {
         if (this.#caller === undefined) continue
-        messages.push(read.value)
+        const { buffer, byteOffset, length } = read.value
+        this.#fromFunction.push(Buffer.from(buffer, byteOffset, length))
+        while (!this.#deliver()) await new Promise(setImmediate)
+        const drained = caller.drained()
+        // While the caller is slow, the function's connection fills its window too.
+        this.#charge(drained && length > unchargedBytes ? length + streamWindowBytes : 0)
         free(read.value)
-        while (!this.#deliver(messages)) await new Promise(setImmediate)
-        await caller.drained()
+        if (drained === undefined) continue
+        await drained
+        this.#charge(0)
       }
       this.#close(closePayload(closeCodes.failed, 'the function closed the connection'))
     } catch (error) {
@@ -90,11 +111,21 @@ export class Tunnel implements Receiver {
     this.#close(closePayload(closeCodes.restart, 'service restart'))
   }
 
+  shed(): void {
+    const caller = this.#caller
+    this.#sink?.error(new ExchangeError('aborted'))
+    this.#sink = undefined
+    this.#close(tryLater)
+    if (caller?.drained() !== undefined) caller.destroy()
+  }
+
   data(bytes: Buffer): void {
     this.#idleChecks = 0
     this.#unresponsiveChecks = 0
     this.#fromCaller.push(bytes)
-    if (!this.#hasBacklog) this.#readCaller()
+    if (this.#hasBacklog) return
+    this.#readCaller()
+    if (!this.#hasBacklog && this.#caller !== undefined) free(bytes)
   }
 
   ended(): void {
@@ -110,43 +141,64 @@ export class Tunnel implements Receiver {
     this.#hasBacklog = !this.#forward()
     if (this.#hasBacklog) {
       this.#caller?.pause()
+      this.#charge()
       setImmediate(this.#readCaller)
     } else if (this.#hasCallerEnded) this.#close(goingAway)
     else this.#resume()
   }
 
   #resume(): void {
-    if (!this.#hasBacklog && !this.#isBackpressured) this.#caller?.resume()
+    this.#charge()
+    if (this.#hasBacklog || this.#isBackpressured) return
+    if (this.#claim.bytes === 0) return this.#caller?.resume()
+    if (this.#claim.isTight) this.#caller?.pause()
+    this.#claim.whenReadable(() => {
+      if (!this.#hasBacklog && !this.#isBackpressured) this.#caller?.resume()
+    })
+  }
+
+  #charge(unsentBytes = this.#unsentBytes): void {
+    this.#unsentBytes = unsentBytes
+    const queuedBytes = windowBytes - (this.#sink?.desiredSize ?? windowBytes)
+    const readBytes = this.#fromCaller.heldBytes + this.#fromFunction.heldBytes
+    const bytes = (queuedBytes && queuedBytes + this.#forwardedBytes) + readBytes + unsentBytes
+    this.#claim.resize(this.#caller === undefined || bytes <= unchargedBytes ? 0 : bytes)
   }
 
   /** Handles the caller's frames for one turn. False when more may be left. */
   #forward(): boolean {
-    for (let count = 0; count < framesPerTurn; count++) {
-      const message = this.#caller && this.#fromCaller.next()
-      if (message === undefined) return true
-      if (message === 'fragment') continue
-      if (typeof message === 'string') this.#close(closePayload(closeCodes[message]), goingAway)
-      else if (message.opcode === opcodes.close) this.#close(message.payload)
-      else if (message.opcode === opcodes.ping) void this.#pong(message.payload)
-      else this.#toFunction(message.opcode, message.payload)
-    }
-    return false
+    const { frames, stop } = this.#readTurn(this.#fromCaller)
+    for (const { opcode, payload } of frames) if (opcode === opcodes.ping) void this.#pong(payload)
+    this.#toFunction(frames.filter(({ opcode }) => opcode !== opcodes.ping))
+    if (typeof stop === 'object') this.#close(stop.payload)
+    else if (stop && stop !== 'turn') this.#close(closePayload(closeCodes[stop]), goingAway)
+    return stop !== 'turn'
   }
 
   /** Handles the function's frames for one turn. False when more may be left. */
-  #deliver(messages: MessageReader): boolean {
-    for (let count = 0; count < framesPerTurn; count++) {
-      const message = this.#caller && messages.next()
-      if (message === undefined) return true
-      if (message === 'fragment') continue
-      if (message === 'too-large') {
-        this.#close(closePayload(closeCodes[message], 'the function sent an oversized message'))
-      } else if (typeof message === 'string') {
-        this.#close(closePayload(closeCodes.failed, 'the function sent a malformed frame'))
-      } else if (message.opcode === opcodes.close) this.#close(message.payload)
-      else this.#toCaller(message.opcode, message.payload)
+  #deliver(): boolean {
+    const { frames, stop } = this.#readTurn(this.#fromFunction)
+    this.#toCaller(frames)
+    if (typeof stop === 'object') this.#close(stop.payload)
+    else if (stop === 'too-large') {
+      this.#close(closePayload(closeCodes[stop], 'the function sent an oversized message'))
+    } else if (stop && stop !== 'turn') {
+      this.#close(closePayload(closeCodes.failed, 'the function sent a malformed frame'))
     }
-    return false
+    return stop !== 'turn'
+  }
+
+  /** Stops at a close frame, at an error, at the end of the turn, or when bytes are missing. */
+  #readTurn(reader: MessageReader): { frames: Frame[]; stop?: Frame | FrameError | 'turn' } {
+    const frames: Frame[] = []
+    for (let count = 0; count < framesPerTurn; count++) {
+      const next = this.#caller && reader.next()
+      if (next === undefined) return { frames }
+      if (next === 'partial') continue
+      if (typeof next === 'string' || next.opcode === opcodes.close) return { frames, stop: next }
+      frames.push(next)
+    }
+    return { frames, stop: 'turn' }
   }
 
   async #pong(payload: Buffer): Promise<void> {
@@ -155,7 +207,7 @@ export class Tunnel implements Receiver {
     if (isWaiting) return
     const drained = this.#caller?.drained()
     if (drained !== undefined) await drained
-    this.#toCaller(opcodes.pong, this.#ping)
+    this.#toCaller(control(opcodes.pong, this.#ping))
     this.#ping = undefined
   }
 
@@ -167,27 +219,34 @@ export class Tunnel implements Receiver {
     this.#idleChecks += 1
     if (!this.#isBackpressured) this.#unresponsiveChecks += 1
     if (this.#unresponsiveChecks >= unresponsiveChecksMax) this.#caller?.destroy()
-    else if (this.#idleChecks % checksPerPing === 0) this.#toCaller(opcodes.ping, noBytes)
+    else if (this.#idleChecks % checksPerPing === 0) this.#toCaller(control(opcodes.ping))
   }
 
-  #toCaller(opcode: number, payload: Uint8Array): void {
-    this.#caller?.write(frameHead(opcode, payload.length, 'server').toString('latin1'), payload)
+  #toCaller(frames: readonly Frame[]): void {
+    if (frames.length === 0) return
+    const bytes = encodeFrames(frames, 'server')
+    this.#caller?.write('', bytes)
+    if (this.#caller?.drained() === undefined) free(bytes)
   }
 
-  #toFunction(opcode: number, payload: Uint8Array): void {
-    this.#sink?.enqueue(clientFrame(opcode, payload))
+  #toFunction(frames: readonly Frame[]): void {
+    if (frames.length === 0) return
+    const bytes = encodeFrames(frames, 'client')
+    this.#forwardedBytes = bytes.length
+    this.#sink?.enqueue(bytes)
     if (this.#isBackpressured) this.#caller?.pause()
   }
 
   #close(forCaller: Buffer, forFunction = forCaller): void {
     const caller = this.#caller
     if (caller === undefined) return
-    this.#toCaller(opcodes.close, forCaller)
+    this.#toCaller(control(opcodes.close, forCaller))
     this.#caller = undefined
+    this.#charge()
     clearInterval(this.#pinger)
     caller.end()
     if (caller.drained() !== undefined) setTimeout(() => caller.destroy(), flushWaitMs).unref()
-    this.#toFunction(opcodes.close, forFunction)
+    this.#toFunction(control(opcodes.close, forFunction))
     setTimeout(() => this.#incoming && cancel(this.#incoming), closeWaitMs).unref()
   }
 }

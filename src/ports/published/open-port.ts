@@ -1,6 +1,5 @@
 /** What the TCP and UDP ports of a node have in common. */
 import type { TimerClock } from '../../base/time/clock.ts'
-import type { Backlog } from '../backlog.ts'
 import type { Relay } from '../relay.ts'
 import type { Turns } from '../turns.ts'
 import type { Slots } from './limits.ts'
@@ -15,9 +14,8 @@ export interface PortDeps {
   /** TCP and UDP each have their own, because a flow costs its sender only one datagram. */
   readonly slots: Slots
   readonly datagrams: Datagrams
-  /** The poller and the backlog are those of the port's service. */
+  /** The poller is that of the port's service. */
   readonly poller: Poller
-  readonly backlog: Backlog
   /** Asks for calls of `sweep`. */
   readonly wake: () => void
 }

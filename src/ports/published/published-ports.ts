@@ -15,7 +15,6 @@ import { isStopped } from '../../model/services/stopped.ts'
 import { labelOf } from '../../model/settings/sections/published.ts'
 import type { Warning } from '../../model/warnings/health.ts'
 import type { FnRoute } from '../../store/state/state.ts'
-import { Backlog } from '../backlog.ts'
 import { claimAddress } from '../claim.ts'
 import type { Target } from '../peer-streams.ts'
 import type { Relay } from '../relay.ts'
@@ -50,11 +49,10 @@ export interface PublishedPortsDeps extends ClaimDeps {
  */
 interface Service {
   readonly poller: Poller
-  readonly backlog: Backlog
+  readonly onShed: () => void
   readonly udpServers: UdpServers
 }
 
-const backlogBytesMax = 256 * 1024 * 1024
 const reopenMs = 1000
 const sweepMs = 1000
 const warnedMs = 300_000
@@ -120,7 +118,7 @@ export class PublishedPorts implements Disposable {
     const source = this.#deps.source.choose(address.host, this.#leadingTo(fnId, 'tcp', port))
     const fd = source === undefined ? undefined : await connectFrom(source, address)
     const server = fd === undefined ? undefined : await SocketSide.adopt(fd, this.#deps.turns)
-    if (server !== undefined) server.backlog = this.#serviceOf(fnId).backlog
+    if (server !== undefined) server.onShed = this.#serviceOf(fnId).onShed
     return server
   }
 
@@ -195,7 +193,7 @@ export class PublishedPorts implements Disposable {
       source.choose(host, this.#leadingTo(fnId, 'udp', target))
     const service = {
       poller,
-      backlog: new Backlog(backlogBytesMax, () => countDrop('tcp')),
+      onShed: () => countDrop('tcp'),
       udpServers: new UdpServers({
         clock,
         poller,
@@ -233,11 +231,11 @@ export class PublishedPorts implements Disposable {
     let claim: Disposable | undefined
     try {
       claim = claimAddress(claimNameOf(planned), clusterId, nodeId)
-      const { poller, backlog } = this.#serviceOf(planned.fnId)
+      const { poller } = this.#serviceOf(planned.fnId)
       const shared = { slots: this.#slots[planned.protocol], datagrams: this.#datagrams }
       const wake = () => this.#sweeps.wake()
       const udpPorts = () => this.#ports().filter(port => port instanceof UdpPort)
-      const deps = { clock, relay, turns, poller, backlog, wake, udpPorts, ...shared }
+      const deps = { clock, relay, turns, poller, wake, udpPorts, ...shared }
       const Port = planned.protocol === 'tcp' ? TcpPort : UdpPort
       this.#open.set(planned.key, { port: new Port(claimed.fd, planned, deps), claim })
       return undefined

@@ -147,13 +147,15 @@ export class TcpPort implements OpenPort {
   }
 
   async #join(client: SocketSide, free: () => void): Promise<void> {
-    const { relay, clock, backlog, wake } = this.#deps
+    const { relay, clock, wake } = this.#deps
     const { fnId, target: port } = this.planned
     const activeMs = clock.monotonicMs()
     const checkMs = activeMs + checkEveryMs
     const connection = { activeMs, checkMs, isJoined: false, received: 0, sent: 0 }
     this.#connections.set(client, connection)
-    client.backlog = backlog
+    client.onShed = () => {
+      this.counts.dropped.limit += 1
+    }
     client.onClosed = () => {
       this.#countBytes(client, connection)
       this.#connections.delete(client)

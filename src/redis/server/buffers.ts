@@ -1,13 +1,13 @@
 /**
- * Bounds the memory that connections hold, for each app and for the node. An app at half of its
- * limit gets no more replies until its clients have read some. At a limit, the connections that
- * hold the most are closed.
+ * Charges what each app's connections hold to its share of the node's buffers. An app whose output
+ * fills half of that gets no more replies until its clients have read some.
  */
 
+import { buffers, Claim } from '../../base/buffers.ts'
 import { every } from '../../base/faults.ts'
 import { backgroundClock } from '../../base/time/clock.ts'
-import type { RedisConfig } from '../../config/redis.ts'
 import type { OnFault } from '../types.ts'
+import type { AppWrites } from './write-gate.ts'
 
 export interface Holder {
   /** Input, queued and running commands, watches and subscriptions. */
@@ -20,49 +20,47 @@ export interface Holder {
   evict(reason: string): void
 }
 
-type Limits = Pick<RedisConfig, 'appBufferBytes' | 'nodeBufferBytes'>
-
 export interface BuffersDeps {
-  readonly limits: Limits
   readonly onEvicted: (appId: string, connections: number, reason: string) => void
   readonly onFault: OnFault
 }
 
 /** While an app's replies wait, a client may read nothing for this long. */
 const stalledMsMax = 2000
-/** Closing connections makes some room, so that the next byte does not close another. */
-const keptShare = 0.9
+/** The claim changes in steps, so that small commands do not touch it. */
+const claimStepBytes = 64 * 1024
 
 export class AppBuffers {
   readonly appId: string
   readonly holders = new Set<Holder>()
+  readonly writes: AppWrites = { bytes: 0, waiting: new Set() }
   bytes = 0
   outputBytes = 0
-  readonly #node: Buffers
+  readonly #claim: Claim
   readonly #deps: BuffersDeps
   #waiting: (() => void)[] = []
   #timer: Disposable | undefined
 
-  constructor(appId: string, node: Buffers, deps: BuffersDeps) {
+  constructor(appId: string, deps: BuffersDeps) {
     this.appId = appId
-    this.#node = node
+    this.#claim = new Claim(this, appId)
     this.#deps = deps
   }
 
   /** Connections should not read ahead. */
   get isCrowded(): boolean {
-    return this.bytes > this.#deps.limits.appBufferBytes / 4
+    return this.bytes > buffers.appBytesMax / 4
   }
 
   /** Otherwise the app's commands wait until clients have read some replies. */
   get hasRoom(): boolean {
-    return this.outputBytes <= this.#deps.limits.appBufferBytes / 2
+    return this.outputBytes <= buffers.appBytesMax / 2
   }
 
   /** A negative number releases bytes. */
   chargeInput(bytes: number): void {
     this.bytes += bytes
-    this.#node.bytes += bytes
+    this.#claim.resize(this.bytes - (this.bytes % claimStepBytes))
   }
 
   chargeOutput(bytes: number): void {
@@ -82,20 +80,16 @@ export class AppBuffers {
     )
   }
 
-  /** Acts on the charges so far. It may close any connection. */
+  shed(bytes: number): void {
+    const reason = "the app's connections have filled its share of the buffers (FND_MAX_BUFFERS)"
+    const keptBytes = this.bytes - bytes
+    const count = this.#evict([...this.holders], reason, () => this.bytes <= keptBytes)
+    if (count > 0) this.#deps.onEvicted(this.appId, count, reason)
+    this.settle()
+  }
+
+  /** Lets waiting commands go on, if the charges so far leave room for their replies. */
   settle(): void {
-    const { appBufferBytes, nodeBufferBytes } = this.#deps.limits
-    if (this.bytes > appBufferBytes) {
-      const reason = `the app's connections hold over ${appBufferBytes} bytes (FND_REDIS_MAX_APP_BUFFERS)`
-      this.#evict([...this.holders], reason, () => this.bytes <= appBufferBytes * keptShare)
-    }
-    while (this.#node.bytes > nodeBufferBytes) {
-      const reason = `the node's connections hold over ${nodeBufferBytes} bytes (FND_REDIS_MAX_NODE_BUFFERS)`
-      const largest = this.#node.largestApp ?? this
-      const before = largest.bytes
-      largest.#evict([...largest.holders], reason, () => largest.bytes <= before * keptShare)
-      if (largest.bytes === before) break
-    }
     if (this.#timer === undefined || !this.hasRoom) return
     this.#timer[Symbol.dispose]()
     this.#timer = undefined
@@ -109,15 +103,16 @@ export class AppBuffers {
       // A client with little unread output is not what holds up the others.
       const stalled = behind.filter(one => one.stalledMs > stalledMsMax && one.backlogBytes >= mean)
       const reason =
-        "it read nothing while unread output filled half of the app's buffers (FND_REDIS_MAX_APP_BUFFERS)"
-      this.#evict(stalled, reason, () => this.hasRoom)
+        "it read nothing while unread output filled half of the app's buffers (FND_MAX_BUFFERS)"
+      const count = this.#evict(stalled, reason, () => this.hasRoom)
+      if (count > 0) this.#deps.onEvicted(this.appId, count, reason)
       this.settle()
     } catch (cause) {
       this.#deps.onFault(cause, 'Redis connection', this.appId)
     }
   }
 
-  #evict(holders: Holder[], reason: string, isEnough: () => boolean): void {
+  #evict(holders: Holder[], reason: string, isEnough: () => boolean): number {
     const sizeOf = (holder: Holder) => holder.inputBytes + holder.backlogBytes
     let count = 0
     for (const holder of holders.sort((a, b) => sizeOf(b) - sizeOf(a))) {
@@ -125,12 +120,11 @@ export class AppBuffers {
       holder.evict(reason)
       count += 1
     }
-    if (count > 0) this.#deps.onEvicted(this.appId, count, reason)
+    return count
   }
 }
 
 export class Buffers {
-  bytes = 0
   readonly #deps: BuffersDeps
   readonly #apps = new Map<string, AppBuffers>()
 
@@ -142,15 +136,9 @@ export class Buffers {
   of(appId: string): AppBuffers {
     let app = this.#apps.get(appId)
     if (app === undefined) {
-      app = new AppBuffers(appId, this, this.#deps)
+      app = new AppBuffers(appId, this.#deps)
       this.#apps.set(appId, app)
     }
     return app
-  }
-
-  get largestApp(): AppBuffers | undefined {
-    let largest: AppBuffers | undefined
-    for (const app of this.#apps.values()) if (app.bytes > (largest?.bytes ?? 0)) largest = app
-    return largest
   }
 }

@@ -3,21 +3,22 @@
  * other command waits for the batches before it, so everything takes effect in order.
  */
 
+import { buffers } from '../../base/buffers.ts'
 import { FndError } from '../../base/errors.ts'
+import { free } from '../../http/relay.ts'
 import type { Receiver, Transport } from '../../http/server/transport.ts'
-import type { Bytes } from '../../store/redis/codec.ts'
 import { isBlocking, nameOf } from '../command-table.ts'
 import type { Message } from '../pubsub/topics.ts'
 import { encodeReply, error, ok, type Reply, status } from '../reply.ts'
 import { requestBytesMax, restoreBytesMax } from '../sizes.ts'
 import type { Args, Protocol, Session } from '../types.ts'
 import type { AppBuffers, Holder } from './buffers.ts'
-import type { Client, LimitName, LocalCommand, ServerContext } from './client.ts'
+import type { Client, LocalCommand, ServerContext } from './client.ts'
 import { Output, type OutputOwner } from './output.ts'
 import { type ParseFailure, type ParserLimits, RequestParser } from './parser.ts'
 import { Pipeline, sizeOf } from './pipeline.ts'
 import { ReadAhead } from './read-ahead.ts'
-import { refusalOf } from './refusal.ts'
+import { countLimitIn, refusalOf, tooLargeError } from './refusal.ts'
 import { Selection } from './selection.ts'
 import { localCommands, transactionArities } from './server-commands.ts'
 import { Subscriptions } from './subscriptions.ts'
@@ -28,6 +29,7 @@ import {
   type Transaction,
   WatchedKeys,
 } from './transactions.ts'
+import { WriteGate } from './write-gate.ts'
 
 const anonymousLimits: ParserLimits = { argumentBytes: 2048, requestBytes: 4096 }
 /** Reading pauses when this much input waits behind a running command. */
@@ -36,7 +38,6 @@ const unreadBytesMax = 1024 * 1024
 const crowdedBytesMax = 16 * 1024
 const queued = status('QUEUED')
 const unqueuedCommands = new Set([...transactionArities.keys(), 'quit', 'reset'])
-const limitInError = /^-OOM |FND_REDIS_MAX_(VALUE|SCRIPT_STEPS|SCRIPT_MEMORY)/
 
 export class Connection implements Client, Receiver, Holder, OutputOwner {
   readonly server: ServerContext
@@ -64,6 +65,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
   /** The buffers of the app that the connection last authenticated for. */
   #buffers: AppBuffers
   readonly #pipeline = new Pipeline()
+  readonly #gate = new WriteGate(() => this.#wake())
   /** The batches and other work that the connection has yet to resume from. */
   #runningCount = 0
   /** The size of a command that runs outside the pipeline. */
@@ -119,6 +121,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
     try {
       this.lastCommandMs = performance.now()
       this.#parser.feed(bytes.toString('latin1'))
+      free(bytes)
       this.#wake()
       if (this.#isDue) this.#regulateInput(false)
     } catch (cause) {
@@ -226,6 +229,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
     this.isClosed = true
     this.#held = undefined
     this.#pipeline.clear()
+    this.#gate.endAll()
     this.#chargeInput(0)
     this.server.logOut(this)
     this.#parser.clear()
@@ -287,8 +291,9 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
     const unreadMax = this.appId === '' ? anonymousLimits.requestBytes : readAhead
     const unreadBytes = needsInput ? 0 : this.#parser.unreadBytes
     const isOutputFull = this.appId !== '' && (this.#isBacklogged || !this.#buffers.hasRoom)
-    this.#readAhead.regulate(unreadBytes > unreadMax, isOutputFull)
-    const pipelineMax = unreadBytesMax + this.server.config.appBufferBytes / 2
+    if (needsInput) this.#readAhead.awaitRest(this.#buffers, this.#parser.heldBytes)
+    else this.#readAhead.regulate(unreadBytes > unreadMax, isOutputFull)
+    const pipelineMax = unreadBytesMax + Math.floor(buffers.appBytesMax / 2)
     const isStuck = this.#isBacklogged && this.#runningCount === 0
     if (unreadBytes > pipelineMax && isStuck) return this.#refusePipeline(pipelineMax)
     const held = this.#held === undefined || 'failure' in this.#held ? 0 : sizeOf(this.#held)
@@ -302,7 +307,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
   #refusePipeline(bytes: number): void {
     this.server.countLimit('pipeline')
     const what = `over ${bytes} bytes of commands waited behind unread replies, and did not run`
-    this.close(error(`ERR ${what}; send shorter pipelines, or raise FND_REDIS_MAX_APP_BUFFERS`))
+    this.close(error(`ERR ${what}; send shorter pipelines, or raise FND_MAX_BUFFERS`))
   }
 
   #chargeInput(bytes: number): void {
@@ -311,12 +316,11 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
   }
 
   #moveBuffers(): void {
-    const buffers = this.server.buffers.of(this.appId)
     this.#chargeInput(0)
-    this.#output.moveTo(buffers)
     this.#buffers.holders.delete(this)
-    this.#buffers = buffers
-    buffers.holders.add(this)
+    this.#buffers = this.server.buffers.of(this.appId)
+    this.#buffers.holders.add(this)
+    this.#output.moveTo(this.#buffers)
   }
 
   /** Returns false if the batch must be answered first. */
@@ -328,12 +332,7 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
       return true
     }
     this.server.countLimit('value')
-    const { argumentBytes, requestBytes } = this.#limits
-    const text =
-      input.failure === 'argument-too-large'
-        ? `an argument is larger than ${argumentBytes} bytes; raise FND_REDIS_MAX_VALUE`
-        : `the command is larger than ${requestBytes} bytes; split it`
-    return this.#refuse(error(`ERR ${text}`))
+    return this.#refuse(tooLargeError(input.failure, this.#limits))
   }
 
   #refuse(reply: Reply): true {
@@ -451,7 +450,9 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
   #sendBatch(): boolean {
     if (!this.#pipeline.hasUnsent) return false
     this.#session ??= this.server.session(this.appId)
-    if (!this.#session.hasRoom()) return false
+    // A blocked command may stay for ever, and must not hold up others.
+    const bytes = this.isBlocked ? 0 : this.#pipeline.unsentBytes
+    if (!this.#session.hasRoom() || !this.#gate.admits(this.#buffers.writes, bytes)) return false
     const batch = this.#pipeline.takeBatch()
     const ready = this.#session.readAtOnce(batch, this.protocol)
     if (ready.length > 0) {
@@ -459,11 +460,13 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
       return true
     }
     this.#runningCount += 1
+    this.#gate.begin(this.#buffers.writes, bytes)
     this.#session.send(batch, this.protocol, replies => {
       if (this.isClosed) return
       try {
+        this.#gate.end()
         if (replies === undefined) throw new FndError('outcome-unknown')
-        for (const reply of replies) if (reply[0] === '-') this.#countLimitIn(reply)
+        for (const reply of replies) if (reply[0] === '-') countLimitIn(reply, this.server)
         this.#pipeline.takeReplies(batch.length, replies, this.#output)
         queueMicrotask(this.#resumeInTurn)
       } catch (cause) {
@@ -471,11 +474,6 @@ export class Connection implements Client, Receiver, Holder, OutputOwner {
       }
     })
     return false
-  }
-
-  #countLimitIn(reply: Bytes): void {
-    const match = limitInError.exec(reply)
-    if (match !== null) this.server.countLimit((match[1]?.toLowerCase() ?? 'bytes') as LimitName)
   }
 
   #await(work: Promise<unknown>, bytes: number): void {

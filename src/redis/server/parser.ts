@@ -34,7 +34,7 @@ export class RequestParser {
   /** The input that follows `#text`. */
   #pieces: Bytes[] = []
   #pieceBytes = 0
-  /** Undefined while a request that is too large is being skipped. */
+  /** Undefined between requests, and while one that is too large is being skipped. */
   #args: Bytes[] | undefined
   #argsLeft = 0
   #requestBytes = 0
@@ -144,7 +144,11 @@ export class RequestParser {
     this.#at = end + 2
     this.#bulkBytes = -1
     this.#argsLeft -= 1
-    return this.#argsLeft === 0 && this.#args !== undefined ? this.#args : 'more'
+    if (this.#argsLeft > 0) return 'more'
+    const args = this.#args
+    // An idle connection must not keep its last command.
+    this.#args = undefined
+    return args ?? 'more'
   }
 
   #checkLimits(length: number): ParseFailure | undefined {

@@ -37,6 +37,14 @@ export class Pipeline {
     return this.#pending.length > this.#sentCount
   }
 
+  /** The size of the requests that have not been sent. */
+  get unsentBytes(): number {
+    let bytes = 0
+    for (let at = this.#sentCount; at < this.#pending.length; at++)
+      bytes += this.#pending[at]?.bytes ?? 0
+    return bytes
+  }
+
   isFull(depth: number): boolean {
     return this.#pending.length >= Math.min(depth, requestsMax) || this.bytes >= bytesMax
   }

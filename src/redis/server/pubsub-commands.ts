@@ -1,3 +1,4 @@
+import { buffers } from '../../base/buffers.ts'
 import {
   channelBytesMax,
   patternBytesMax,
@@ -26,7 +27,7 @@ function checkNames(kind: TopicKind, names: Args): Reply | undefined {
 }
 
 function checkRoom({ server, appId, subscriptions }: Client, names: Args): Reply | undefined {
-  const bytesMax = Math.floor(server.config.appBufferBytes / 4)
+  const bytesMax = Math.floor(buffers.appBytesMax / 4)
   const bytes = names.reduce((sum, name) => sum + subscriptionBytes(name), 0)
   const isTooMany = subscriptions.size + names.length > subscriptionsMax
   if (!isTooMany && server.pubsub.topicsOf(appId).localBytes + bytes <= bytesMax) return undefined
@@ -34,7 +35,7 @@ function checkRoom({ server, appId, subscriptions }: Client, names: Args): Reply
   return error(
     isTooMany
       ? `ERR a connection can have at most ${subscriptionsMax} subscriptions`
-      : `ERR the app's subscriptions on this node would exceed ${bytesMax} bytes; unsubscribe, or raise FND_REDIS_MAX_APP_BUFFERS`,
+      : `ERR the app's subscriptions on this node would exceed ${bytesMax} bytes; unsubscribe, or raise FND_MAX_BUFFERS`,
   )
 }
 

@@ -4,7 +4,14 @@ import { checkCommand, commandTable, fitsArity } from '../command-table.ts'
 import { parseDatabase } from '../databases.ts'
 import { error, type Reply } from '../reply.ts'
 import type { Args } from '../types.ts'
-import { arityError, type Client, type LocalCommand } from './client.ts'
+import {
+  arityError,
+  type Client,
+  type LimitName,
+  type LocalCommand,
+  type ServerContext,
+} from './client.ts'
+import type { ParseFailure, ParserLimits } from './parser.ts'
 import { transactionArities } from './server-commands.ts'
 
 /** For commands that this node answers, which take each argument in one step. */
@@ -47,4 +54,20 @@ function databaseRefusalOf(client: Client, name: string, isLocal: boolean, args:
   // A leader of 0.9.0 would refuse only the `SELECT`, and run the rest in database 0.
   const isQueuedSelect = name === 'select' && client.queuedCount >= 0
   return isQueuedSelect ? selection.refusalFor(parseDatabase(args[1] ?? '')) : undefined
+}
+
+export function tooLargeError(failure: ParseFailure['failure'], limits: ParserLimits): Reply {
+  return error(
+    failure === 'argument-too-large'
+      ? `ERR an argument is larger than ${limits.argumentBytes} bytes; raise FND_REDIS_MAX_VALUE`
+      : `ERR the command is larger than ${limits.requestBytes} bytes; split it`,
+  )
+}
+
+const limitInError = /^-OOM |FND_REDIS_MAX_(VALUE|SCRIPT_STEPS|SCRIPT_MEMORY)/
+
+/** Counts the limit at which the leader has refused a command, if its error names one. */
+export function countLimitIn(reply: string, server: Pick<ServerContext, 'countLimit'>): void {
+  const match = limitInError.exec(reply)
+  if (match !== null) server.countLimit((match[1]?.toLowerCase() ?? 'bytes') as LimitName)
 }

@@ -82,7 +82,7 @@ export class RedisServer implements ServerContext {
     this.config = deps.config
     this.pubsub = deps.pubsub
     this.share = deps.share
-    this.buffers = new Buffers({ ...deps, limits: deps.config })
+    this.buffers = new Buffers(deps)
     this.onFault = deps.onFault
   }
 

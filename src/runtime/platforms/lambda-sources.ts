@@ -4,6 +4,7 @@ import { strictTextOf } from '../../base/text.ts'
 import type { Call } from '../call.ts'
 import { inputFrom } from '../input.ts'
 import { documentIn, payloadFrom, type QueuedCall } from '../queued.ts'
+import { readWholeBody } from '../whole-body.ts'
 
 type Env = Readonly<Record<string, string>>
 
@@ -63,7 +64,7 @@ export async function sqsEventOf(
   { id, attempt, acceptedMs, isHttp }: QueuedCall,
   env: Env,
 ): Promise<object | undefined> {
-  const bytes = new Uint8Array(await request.arrayBuffer())
+  const bytes = new Uint8Array(await readWholeBody(request))
   const body = strictTextOf(bytes, request.headers.get('content-type') ?? '')
   if (body === undefined) return undefined
   const own = isHttp ? undefined : documentIn(body)

@@ -9,6 +9,7 @@ import { documentIn, finalFailureResponse, queuedCallOf, retryResponse } from '.
 import { allowsBody } from '../responses.ts'
 import { runningHandlers } from '../running.ts'
 import { eventLoopWait, waitForHandler } from '../stopping.ts'
+import { readWholeBody } from '../whole-body.ts'
 import { httpEventOf, routesOf } from './lambda-http.ts'
 import { arnOf, directEventOf, reportsFailure, sqsEventOf, takesSqs } from './lambda-sources.ts'
 import { addNetlifyFields, isNetlify } from './netlify.ts'
@@ -73,7 +74,7 @@ export function lambdaCaller(handler: LambdaHandler, env: Env): (call: Call) => 
     let event: unknown
     if (isMessage) event = await sqsEventOf(call, queued, env)
     else if (isHttp) {
-      const bytes = call.hasBody ? Buffer.from(await call.request.arrayBuffer()) : noBytes
+      const bytes = call.hasBody ? Buffer.from(await readWholeBody(call.request)) : noBytes
       event = httpEventOf(call.callerHead(rootUrl), bytes, routes)
     } else event = await directEventOf(call, queued)
     if (event === undefined) return encodeResponse(finalFailureResponse(notText))

@@ -3,6 +3,7 @@ import { expect, test } from 'bun:test'
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { Objects } from '../../../src/exec/static/objects.ts'
+import { limitBuffers } from '../../buffers.ts'
 import { scratchDir } from '../../files.ts'
 
 const dir = scratchDir()
@@ -20,6 +21,8 @@ async function store(bytes: number) {
 }
 
 test('stalled downloads share a budget, and others still finish', async () => {
+  // Optional buffers end at half of an app's share, which is three quarters of the budget.
+  using _ = limitBuffers((16 * 2 ** 20) / 0.375)
   const { content, file, objects } = await store(300_000)
   const begin = async () => {
     const reader = ((await objects.open(file)) as ReadableStream<Uint8Array>).getReader()
@@ -31,7 +34,9 @@ test('stalled downloads share a budget, and others still finish', async () => {
   const body = (await objects.open(file)) as ReadableStream<Uint8Array>
   expect(content.equals(await new Response(body).bytes())).toBe(true)
   await Promise.all(stalled.map(({ reader }) => reader.cancel()))
-  expect((await begin()).bytes).toBe(file.bytes)
+  const last = await begin()
+  expect(last.bytes).toBe(file.bytes)
+  await last.reader.cancel()
 })
 
 test('small files are streamed while too many are being sent', async () => {

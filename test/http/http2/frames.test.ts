@@ -1,5 +1,5 @@
 /** What a client gets for frames that are wrong, or far too many. */
-import { expect, test } from 'bun:test'
+import { afterEach, expect, test } from 'bun:test'
 import {
   encodeFrame,
   encodeSettings,
@@ -9,6 +9,7 @@ import {
 import type { ServerRequest } from '../../../src/http/server/request.ts'
 import {
   block,
+  closePeers,
   data,
   get,
   headers,
@@ -19,6 +20,8 @@ import {
   responseOf,
   windowUpdate,
 } from './peer.ts'
+
+afterEach(closePeers)
 
 const malformed = '400 reset protocol'
 const zeros = (length: number) => Buffer.alloc(length)

@@ -1,4 +1,6 @@
 /** A client that sends single frames to an HTTP/2 connection in memory. */
+import { expect } from 'bun:test'
+import { buffers } from '../../../src/base/buffers.ts'
 import { sweepMs } from '../../../src/http/server/connections.ts'
 import { Http2Connection } from '../../../src/http/server/http2/connection.ts'
 import {
@@ -42,6 +44,16 @@ export const reset = (id: number) => encodeFrame(frameTypes.reset, 0, id, uint32
 
 const errorName = (code: number) => Object.entries(errorCodes).find(one => one[1] === code)?.[0]
 
+const peers: Peer[] = []
+/** What other test files of this process had left when the first of these connections opened. */
+let bytesBefore = Infinity
+
+/** Closes all connections, which must return their buffers. */
+export function closePeers(): void {
+  for (const peer of peers.splice(0)) peer.destroy()
+  expect(buffers.bytesOf('')).toBeLessThanOrEqual(bytesBefore)
+}
+
 export class Peer extends MemoryTransport {
   readonly errors: unknown[] = []
   readonly connection: Http2Connection
@@ -50,16 +62,12 @@ export class Peer extends MemoryTransport {
   #stall: PromiseWithResolvers<void> | undefined
   readonly unread: Uint8Array[] = []
 
-  constructor(handle: Handler, idleMs = 0, uploadBudget = { freeBytes: 4e6 }) {
+  constructor(handle: Handler, idleMs = 0) {
     super()
     const onError = (error: unknown) => this.errors.push(error)
     const server = { handle, onError, idleMs, headBytesMax: 16_384, isStopping: false }
-    this.connection = new Http2Connection(
-      { ...server, connections: new Set() },
-      this,
-      '',
-      uploadBudget,
-    )
+    this.connection = new Http2Connection({ ...server, connections: new Set() }, this, '')
+    if (peers.push(this) === 1) bytesBefore = buffers.bytesOf('')
     this.feed(preface, encodeSettings([]))
   }
 

@@ -8,7 +8,20 @@ import { encodeFrame, encodeSettings, frameTypes } from '../../../src/http/serve
 import type { ServerRequest } from '../../../src/http/server/request.ts'
 import { seeded } from '../../seed.ts'
 import { makeTls, serve, stopServers } from '../serve.ts'
-import { block, data, get, headers, never, Peer, reset, responseOf, windowUpdate } from './peer.ts'
+import {
+  block,
+  closePeers,
+  data,
+  get,
+  headers,
+  never,
+  Peer,
+  reset,
+  responseOf,
+  windowUpdate,
+} from './peer.ts'
+
+afterEach(closePeers)
 
 afterEach(stopServers)
 

@@ -1,10 +1,24 @@
 /** The windows of uploads, and the timeouts for clients that stop. No real time passes. */
-import { expect, test } from 'bun:test'
+import { afterEach, expect, test } from 'bun:test'
+import { buffers, Claim } from '../../../src/base/buffers.ts'
 import { encodeFrame, encodeSettings, frameTypes } from '../../../src/http/server/http2/frames.ts'
 import { streamWindowBytes } from '../../../src/http/server/http2/upload.ts'
 import type { Handler } from '../../../src/http/server/response.ts'
+import { limitBuffers } from '../../buffers.ts'
 import { endlessResponse } from '../serve.ts'
-import { block, data, get, headers, never, Peer, responseOf, windowUpdate } from './peer.ts'
+import {
+  block,
+  closePeers,
+  data,
+  get,
+  headers,
+  never,
+  Peer,
+  responseOf,
+  windowUpdate,
+} from './peer.ts'
+
+afterEach(closePeers)
 
 const zeros = Buffer.alloc(16_384)
 
@@ -25,31 +39,37 @@ async function upload(peer: Peer, length: number): Promise<{ sent: number; trips
 }
 
 test.each([
-  [64e6, 10e6, 2],
-  [0, 10 * streamWindowBytes, 10],
-])('with a budget of %d, %d bytes take %d round trips', async (freeBytes, sent, trips) => {
-  const budget = { freeBytes }
-  const peer = new Peer(request => request.bytes().then(() => responseOf(zeros)), 0, budget)
+  [0, 10e6, 2],
+  [64 * 2 ** 20, 10 * streamWindowBytes, 10],
+])('while others hold %d, %d bytes take %d round trips', async (heldBytes, sent, trips) => {
+  using _ = limitBuffers(256 * 2 ** 20)
+  const [before, others] = [buffers.bytes, new Claim(undefined)]
+  others.resize(heldBytes)
+  const peer = new Peer(request => request.bytes().then(() => responseOf(zeros)))
   expect(await upload(peer, sent)).toEqual({ sent, trips })
-  expect([peer.outcome(), budget]).toEqual(['200', { freeBytes }])
+  others.resize(0)
+  expect([peer.outcome(), buffers.bytes]).toEqual(['200', before])
 })
 
 test('uploads whose readers stop stay within the budget, and return it', async () => {
-  const budget = { freeBytes: 4e6 }
+  // Windows grow until an app holds half of its share, which is three quarters of the budget.
+  using _ = limitBuffers(4e6 / 0.375)
+  const before = buffers.bytes
   const readPieces = 5
   const readSome: Handler = async request => {
     const reader = request.body?.getReader()
     for (let count = 0; count < readPieces; count++) await reader?.read()
     return never(request)
   }
-  const peers = Array.from({ length: 20 }, () => new Peer(readSome, 0, budget))
+  const peers = Array.from({ length: 20 }, () => new Peer(readSome))
   let extraBytes = 0
   for (const peer of peers) {
     extraBytes += (await upload(peer, 1e9)).sent - streamWindowBytes - readPieces * zeros.length
   }
-  expect(extraBytes).toBeWithin(3e6, 4e6)
+  // The first windows count too.
+  expect(extraBytes + peers.length * streamWindowBytes).toBeWithin(3e6, 4.2e6)
   for (const peer of peers) peer.destroy()
-  expect(budget.freeBytes).toBe(4e6)
+  expect(buffers.bytes).toBe(before)
 })
 
 test.each([true, false])('a refused upload is stopped; the client answers: %p', async answers => {

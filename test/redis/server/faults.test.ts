@@ -122,7 +122,7 @@ test('a bug costs at most one connection, is reported, and leaks nothing', async
     check.destroy()
     const [buffers, topics] = [server.buffers.of('a'), pubsub.topicsOf('a')]
     const held = () => [
-      server.buffers.bytes,
+      buffers.bytes + server.buffers.of('').bytes,
       buffers.holders.size,
       server.localClients('a').size,
       topics.localBytes,

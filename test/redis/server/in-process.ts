@@ -95,7 +95,7 @@ export async function openService(limits: Partial<RedisConfig> = {}, monotonicMs
     config: {
       ...{ listen: undefined, appBytes: 64 * mib, valueBytes: mib, connections: 1000 },
       ...{ scriptSteps: 1e6, scriptMemoryBytes: 8 * mib, pipelineDepth: 1000 },
-      ...{ backlogBytes: 32 * mib, appBufferBytes: 256 * mib, nodeBufferBytes: 512 * mib },
+      backlogBytes: 32 * mib,
       ...limits,
     },
     store,
@@ -113,6 +113,7 @@ export async function openService(limits: Partial<RedisConfig> = {}, monotonicMs
   server.setPasswords(apps)
   const connect = async (appId: string) => {
     const socket = new FakeSocket()
+    cleanup.defer(() => socket.destroy())
     server.accept(socket, 'client:1')
     await socket.call(`AUTH ${appId}`)
     return socket

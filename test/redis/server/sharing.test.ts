@@ -1,5 +1,7 @@
 /** What one app's connections can take of the event loop and of memory. */
-import { describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from 'bun:test'
+import { buffers } from '../../../src/base/buffers.ts'
+import { limitBuffers } from '../../buffers.ts'
 import { until } from '../../until.ts'
 import { type FakeSocket, mib, openService, turn } from './in-process.ts'
 
@@ -57,7 +59,13 @@ describe("another app's command passes", () => {
 })
 
 describe('buffers', () => {
-  const limits = { backlogBytes: 4 * mib, appBufferBytes: 16 * mib, nodeBufferBytes: 24 * mib }
+  const limits = { backlogBytes: 4 * mib }
+  const [appBytes, nodeBytes] = [16 * mib, (16 * mib) / 0.75]
+  let limit: Disposable
+  beforeAll(() => {
+    limit = limitBuffers(nodeBytes)
+  })
+  afterAll(() => limit[Symbol.dispose]())
   const page = 'x'.repeat(mib)
 
   test('replies wait for room; only clients that read nothing are closed', async () => {
@@ -113,7 +121,7 @@ describe('buffers', () => {
     for (const one of subscribers) one.setReading(false)
     await (await node.connect('a')).call(['PUBLISH', 'news', page])
     for (const one of subscribers) one.setReading(true)
-    await until(() => node.server.buffers.bytes < 30_000)
+    await until(() => node.server.buffers.of('a').bytes < 30_000)
     expect(subscribers.filter(one => one.received.length > mib && !one.isClosed)).toHaveLength(30)
   })
 
@@ -125,7 +133,7 @@ describe('buffers', () => {
   }
   test.each(Object.entries(holders))('%s are bounded for the app and the node', async (_, hold) => {
     await using node = await openService(limits)
-    const { buffers } = node.server
+    const bytesOf = (appId: string) => node.server.buffers.of(appId).bytes
     const small = [await node.connect('a'), await node.connect('c')]
     const all: FakeSocket[] = []
     for (const appId of ['a', 'b']) {
@@ -133,15 +141,26 @@ describe('buffers', () => {
         all.push(one)
         await hold(one)
         await turn()
-        expect(buffers.of(appId).bytes).toBeLessThanOrEqual(limits.appBufferBytes)
-        expect(buffers.bytes).toBeLessThanOrEqual(limits.nodeBufferBytes)
+        expect(buffers.bytesOf(appId)).toBeLessThanOrEqual(appBytes)
+        expect(buffers.bytes).toBeLessThanOrEqual(nodeBytes)
       }
       expect(node.evicted).toContain('a')
     }
-    expect(all.filter(one => !one.isClosed).length).toBeWithin(18, 24)
+    expect(all.filter(one => !one.isClosed).length).toBeWithin(16, 22)
     for (const one of small) expect(await one.call('EXISTS k')).toBe(':0\r\n')
     for (const one of all) one.destroy()
-    await until(() => buffers.bytes === 0, 'all is released')
+    await until(() => bytesOf('a') + bytesOf('b') === 0, 'all is released')
+  })
+
+  test('a burst of large writes runs a few at a time, and all are stored', async () => {
+    await using node = await openService(limits)
+    const clients = await node.connectMany('a', 12)
+    const { writes } = node.server.buffers.of('a')
+    const replies = Promise.all(clients.map((one, at) => one.call(['SET', `page${at}`, page])))
+    await until(() => writes.waiting.size > 0, 'some wait')
+    expect(writes.bytes).toBeWithin(mib, 5 * mib)
+    expect(await replies).toEqual(times(12, () => '+OK\r\n'))
+    expect([writes.bytes, node.evicted]).toEqual([0, []])
   })
 
   test("subscriptions beyond the app's share are refused, and the connection stays", async () => {
@@ -149,7 +168,7 @@ describe('buffers', () => {
     const names = times(600, at => String(at).padEnd(4000))
     const [first, second] = [await node.connect('a'), await node.connect('a')]
     await first.call(['SUBSCRIBE', ...names])
-    expect(await second.call(['SUBSCRIBE', ...names])).toMatch(/^-ERR .*FND_REDIS_MAX_APP_BUFFERS/)
+    expect(await second.call(['SUBSCRIBE', ...names])).toMatch(/^-ERR .*FND_MAX_BUFFERS/)
     expect(await (await node.connect('b')).call(['SUBSCRIBE', ...names])).toContain(':600')
     first.destroy()
     expect(await second.call(['SUBSCRIBE', ...names])).toContain(':600')

@@ -3,7 +3,6 @@
  * own, and lists its limits.
  */
 
-import type { BufferBudget } from '../../buffer-budget.ts'
 import {
   type Connection,
   headMsMax,
@@ -71,7 +70,6 @@ export class Http2Connection implements Connection, Receiver, StreamOwner, Outpu
   readonly server: ServerContext
   readonly output: Output
   readonly address: string
-  readonly uploadBudget: BufferBudget
   handlers = 0
   readonly #transport: Transport
   readonly #reader = new FrameReader()
@@ -98,13 +96,7 @@ export class Http2Connection implements Connection, Receiver, StreamOwner, Outpu
   #headMs = 0
   #stalledMs = 0
 
-  constructor(
-    server: ServerContext,
-    transport: Transport,
-    address: string,
-    uploadBudget: BufferBudget,
-  ) {
-    this.uploadBudget = uploadBudget
+  constructor(server: ServerContext, transport: Transport, address: string) {
     this.server = server
     this.address = address
     this.#transport = transport

@@ -1,5 +1,5 @@
 /** One request and its response on an HTTP/2 connection. */
-import { type BufferBudget, BufferShare } from '../../buffer-budget.ts'
+import { Claim, type Holder, unchargedBytes } from '../../../base/buffers.ts'
 import { free, isExpected } from '../../relay.ts'
 import { dispatch, type ServerContext, stallMsMaxOf, sweepMs } from '../connections.ts'
 import { ServerRequest } from '../request.ts'
@@ -9,6 +9,7 @@ import {
   cancel,
   hasNoBody,
   noBytes,
+  ownBytesOf,
   pump,
   type RawResponse,
   requestErrorResponse,
@@ -29,7 +30,6 @@ import { Upload } from './upload.ts'
 export interface StreamOwner {
   readonly server: ServerContext
   readonly output: Output
-  readonly uploadBudget: BufferBudget
   readonly address: string
   readonly peerPort: number | undefined
   /** Handlers that have not responded, also those of streams that were reset. */
@@ -41,7 +41,7 @@ export interface StreamOwner {
 /** How long the rest of an upload is discarded after a success. */
 const leftoverMsMax = 60_000
 
-export class Stream implements Outgoing, InterimSender {
+export class Stream implements Outgoing, InterimSender, Holder {
   readonly id: number
   sendWindow: number
   readonly heads: OutgoingHead[] = []
@@ -57,8 +57,8 @@ export class Stream implements Outgoing, InterimSender {
   #upload: Upload | undefined
   /** An upload given up after a refusal. Failing its reader at once would cut the response. */
   #abandoned: Upload | undefined
-  /** The share outlasts the upload, whose last bytes may still be unread. */
-  #share: BufferShare | undefined
+  /** For a whole response that the client has not taken. */
+  #claim: Claim | undefined
   #isMalformed = false
   #isSuccess = false
   /** A response that waits for the end of the upload. */
@@ -110,9 +110,8 @@ export class Stream implements Outgoing, InterimSender {
   }
 
   #expectBody(framing: RequestHead['framing']): void {
-    const { output, uploadBudget } = this.#owner
-    this.#share = new BufferShare(uploadBudget)
-    this.#upload = new Upload(framing, this.#share, bytes =>
+    const { output } = this.#owner
+    this.#upload = new Upload(framing, this, bytes =>
       output.sendFrame(encodeFrame(frameTypes.windowUpdate, 0, this.id, uint32(bytes))),
     )
   }
@@ -181,6 +180,9 @@ export class Stream implements Outgoing, InterimSender {
     else return void this.#stream(response, body)
     this.isLast = !this.#isMalformed
     this.#memory = response.memory
+    if (this.data.length <= unchargedBytes) return
+    this.#claim = new Claim(this, this.#request?.appId)
+    this.#claim.resize(ownBytesOf(response))
   }
 
   async #stream(response: RawResponse, body: ReadableStream<Uint8Array>): Promise<void> {
@@ -194,7 +196,7 @@ export class Stream implements Outgoing, InterimSender {
       })
     const request = this.#request
     if (request === undefined) return this.destroy()
-    const isWhole = await pump(body, response, request, sendPiece).catch(error => {
+    const isWhole = await pump(body, response, request, this, sendPiece).catch(error => {
       if (!isExpected(error)) server.onError(error)
     })
     if (isWhole !== true || this.#phase === 'closed') return this.destroy()
@@ -206,6 +208,7 @@ export class Stream implements Outgoing, InterimSender {
     if (this.#isMalformed) return this.reset('protocol')
     if (!this.isLast) return this.#onPieceSent?.()
     this.#phase = 'sent'
+    this.#claim?.resize(0)
     if (this.#memory !== undefined) free(this.#memory)
     if (this.#upload === undefined) this.close()
     else if (this.#isSuccess || this.#upload.isNearlyDone) this.#upload.body.drop()
@@ -243,6 +246,11 @@ export class Stream implements Outgoing, InterimSender {
     else if (this.#leftoverMs > (this.#isSuccess ? leftoverMsMax : lingerMs)) this.reset('none')
   }
 
+  shed(): void {
+    this.#request?.release(true)
+    this.reset('cancel')
+  }
+
   destroy(): void {
     this.reset('internal')
   }
@@ -260,7 +268,8 @@ export class Stream implements Outgoing, InterimSender {
     if (this.isQueued) this.#owner.output.withdraw(this)
     this.#upload?.abort()
     this.#abandoned?.abort()
-    this.#share?.resize(0)
+    this.#claim?.resize(0)
+    this.#request?.release()
     if (isAborted) this.#request?.abort()
     this.#onPieceSent?.()
   }

@@ -1,12 +1,12 @@
 /**
  * Receives the body of a request. A client can send one window in a round trip, so the window of a
- * body that is being read grows, as far as the server's budget allows.
+ * body that is being read grows, as far as the budget of buffers allows.
  */
-import type { BufferShare } from '../../buffer-budget.ts'
+import { Claim, type Holder } from '../../../base/buffers.ts'
 import { RequestBody } from '../request-body.ts'
 import type { Frame, Http2ErrorKind } from './frames.ts'
 
-/** The window with which a stream begins. It needs no share of the budget. */
+/** The window with which a stream begins. */
 export const streamWindowBytes = 64 * 1024
 const extraBytesMax = 16 * 1024 * 1024
 /** The first window earns the largest, while a stream that sends little reserves little. */
@@ -28,14 +28,15 @@ export class Upload {
   /** What arrives during a pause is joined, because tiny frames would cost far more memory. */
   readonly #held: { readonly sink: Bun.ArrayBufferSink; bytes: number }[] = []
   #heldBytes = 0
-  readonly #share: BufferShare
+  /** For the held bytes, and the part of the window that a stream does not begin with. */
+  readonly #claim: Claim
   readonly #grant: (bytes: number) => void
 
-  constructor(framing: number | 'chunked', share: BufferShare, grant: (bytes: number) => void) {
+  constructor(framing: number | 'chunked', holder: Holder, grant: (bytes: number) => void) {
     this.#left = framing === 'chunked' ? Number.POSITIVE_INFINITY : framing
-    this.#share = share
+    this.#claim = new Claim(holder)
     this.#grant = grant
-    this.body = new RequestBody(this.#left, this)
+    this.body = new RequestBody(this.#left, this, holder)
   }
 
   get hasLength(): boolean {
@@ -57,6 +58,7 @@ export class Upload {
     if (this.#isPaused) this.#hold(piece)
     else this.body.feed(Buffer.from(piece))
     this.#openWindow()
+    this.#charge()
     return undefined
   }
 
@@ -66,7 +68,7 @@ export class Upload {
     this.#isWanted = false
     while (this.#held.length > 0) this.#feedHeld()
     this.body.complete()
-    this.#share.resize(Math.max(0, this.body.unreadBytes - streamWindowBytes))
+    this.#charge()
     return true
   }
 
@@ -74,6 +76,7 @@ export class Upload {
   abort(): void {
     this.#isWanted = false
     this.body.drop()
+    this.#charge()
   }
 
   pause(): void {
@@ -85,6 +88,13 @@ export class Upload {
     this.#isPaused = false
     while (this.#held.length > 0 && !this.#isPaused) this.#feedHeld()
     this.#openWindow()
+    this.#charge()
+  }
+
+  #charge(): void {
+    const grantedBytes = Math.max(0, this.#window - streamWindowBytes)
+    this.#claim.moveTo(this.body.appId)
+    this.#claim.resize(this.#isWanted ? this.#heldBytes + grantedBytes : 0)
   }
 
   #hold(piece: Buffer): void {
@@ -108,14 +118,14 @@ export class Upload {
   #openWindow(): void {
     const isEnough = this.#window >= this.#left + paddingBytesMax
     if (isEnough || !this.#hasReader || !this.#isWanted) return
+    this.#claim.moveTo(this.body.appId)
     const unreadBytes = this.#heldBytes + this.body.unreadBytes
     const usefulBytes = Math.min(unreadBytes + this.#left, growthFactor * this.#receivedBytes)
-    const extraBytes = Math.min(usefulBytes, extraBytesMax, this.#share.bytesMax)
+    const extraBytes = Math.min(usefulBytes, extraBytesMax, this.#claim.optionalBytes)
     const size = streamWindowBytes + extraBytes
     const more = size - unreadBytes - this.#window
     const isLast = this.#window + more >= this.#left + paddingBytesMax
     if (more < size / 8 && !isLast) return
-    this.#share.resize(extraBytes)
     this.#window += more
     this.#grant(more)
   }
