@@ -42,6 +42,11 @@ export const versionSchema = () =>
   )
 export type WireVersion = Json<typeof versionSchema>
 
+const snapshotsSchema = (description: string) =>
+  t.Array(t.Object({ volume_id: t.String(), volume: t.String(), number: t.Number() }), {
+    description,
+  })
+
 export const deployRecordSchema = () =>
   t.Object(
     {
@@ -80,10 +85,8 @@ export const deployRecordSchema = () =>
       incomplete: t.Boolean({
         description: 'The deploy has failed or is still running.',
       }),
-      snapshots: t.Array(
-        t.Object({ volume_id: t.String(), volume: t.String(), number: t.Number() }),
-        { description: 'Taken before its first job or release command.' },
-      ),
+      snapshots: snapshotsSchema('Taken before its first job or release command.'),
+      failed_snapshots: recent(snapshotsSchema('Those of the first failed deploy before it.')),
       undoes: t.Nullable(t.Number({ description: 'For a rollback: the release that it left.' })),
       undone_by: t.Nullable(t.Number()),
     },

@@ -21,15 +21,16 @@ test('code that needs its former data starts after the printed restore', async (
     await user.ok(deploy)
   }
   user.write(release('c', 'echo x >> data/damage; false'))
-  for (const number of [3, 4])
-    expect(await user.fails(deploy)).toContain(`fnd volumes restore shop --before-deploy ${number}`)
+  const restoreIn = (output: string) => /damaged data: fnd (.*)/.exec(output)?.[1] ?? 'nothing'
+  const [first, second] = [restoreIn(await user.fails(deploy)), restoreIn(await user.fails(deploy))]
   const { stdout, stderr } = await user.run('rollback shop')
-  expect(stdout).toContain('deploy 4 of shop has left nothing to undo')
-  await user.ok(`${/before these deploys: fnd (.*)/.exec(stderr)?.[1]} --yes`)
+  expect(stdout).toBe('shop was not changed\n')
+  expect(stderr.match(/(?<=fnd )volumes restore .*/g)).toEqual([second, first])
+  await user.ok(`${first} --yes`)
   expect(await user.ok('exec shop/web -- ls data')).toBe('schema\n')
   expect(await user.get('/t/shop/web/')).toBe('b')
 
   const output = await user.fails('rollback shop')
-  await user.ok(`${/before that deploy: fnd (.*)/.exec(output)?.[1]} --yes`)
+  await user.ok(`${/before release 2: fnd (.*)/.exec(output)?.[1]} --yes`)
   expect(await user.get('/t/shop/web/')).toBe('a')
 }, 180_000)

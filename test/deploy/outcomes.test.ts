@@ -43,7 +43,7 @@ test('a deploy fails if a rollback or another deploy supersedes it', async () =>
   expect(await work.start(deploy).ended).not.toContain('warning')
   expect(await second.ended).toMatch(/^1 .*v2 of undone\/web was superseded by v3/s)
   // The second deploy has failed last, and its pipeline must not undo v3.
-  expect(await work.ok('rollback undone/web')).toContain('has left nothing to undo')
+  expect(await work.ok('rollback undone/web')).toContain('undone/web was not changed')
   expect(await work.ok('rollback undone/web')).toContain('100% to v1')
 })
 

@@ -56,10 +56,13 @@ function listHistory(state: Reads, app: App, ownId: string | undefined): WireDep
   const stored = state.openDeploys(app).filter(one => one.number > 0)
   const recent = stored.filter(one => one.number === number)
   const shown = recent.find(one => one.changed.length > 0 || one.snapshots?.length)
-  const { snapshots } = recent.findLast(one => one.snapshots?.length) ?? {}
+  const [snapshots, ...earlier] = recent.flatMap(one =>
+    one.snapshots?.length ? [one.snapshots] : [],
+  )
   const changed = [...new Set(recent.flatMap(one => one.changed))]
   const own = stored.find(({ id }) => id === ownId && !releases.some(one => one.id === id))
-  const unfinished = own ?? (shown && { ...shown, changed, snapshots })
+  const unfinished =
+    own ?? (shown && { ...shown, changed, snapshots, failedSnapshots: earlier.at(-1) })
   const versionsIn = state.releasedVersions(app.id)
   return [...(unfinished ? [unfinished] : []), ...releases].map(one => ({
     ...toWire(one, versionsIn(one === unfinished ? number : one.number)),
@@ -67,8 +70,10 @@ function listHistory(state: Reads, app: App, ownId: string | undefined): WireDep
   }))
 }
 
-function toWire(one: Release | OpenDeploy, all: readonly [string, number][]): WireDeployRecord {
-  const { number, author, changed, snapshots = [] } = one
+type Item = (Release | OpenDeploy) & Pick<Release, 'failedSnapshots'>
+
+function toWire(one: Item, all: readonly [string, number][]): WireDeployRecord {
+  const { number, author, changed } = one
   const release = 'kind' in one ? one : undefined
   const versions = new Map(release?.versions ? Object.entries(release.versions) : all)
   const unchanged = versions.keys().filter(name => !changed.includes(name))
@@ -90,9 +95,14 @@ function toWire(one: Release | OpenDeploy, all: readonly [string, number][]): Wi
     })),
     app_changed: changed.includes(''),
     incomplete: release === undefined || release.isAttempt === true,
-    snapshots: snapshots.map(({ volumeId, ...rest }) => ({ volume_id: volumeId, ...rest })),
+    snapshots: snapshotsToWire(one.snapshots),
+    failed_snapshots: snapshotsToWire(one.failedSnapshots),
     to: release?.to ?? null,
     undoes: release?.undoes ?? null,
     undone_by: release?.undoneBy ?? null,
   }
+}
+
+function snapshotsToWire(all: Release['snapshots'] = []): WireDeployRecord['snapshots'] {
+  return all.map(({ volumeId, ...rest }) => ({ volume_id: volumeId, ...rest }))
 }

@@ -30,6 +30,8 @@ export interface Release extends Origin {
   readonly previous?: number | undefined
   /** The IDs of the functions that have yet to start. It has served once there are none. */
   readonly waitsFor: readonly string[]
+  /** The snapshots of the first deploy that has failed since the release before. */
+  readonly failedSnapshots?: Origin['snapshots']
   readonly to?: number | undefined
   readonly undoes?: number | undefined
   readonly undoneBy?: number | undefined
@@ -42,6 +44,7 @@ export interface Release extends Origin {
 export interface OpenDeploy extends Origin, Pick<DeployMark, 'id' | 'isAttempt' | 'hasJobs'> {
   /** The number that its release would have had when it began to store; 0 before that. */
   readonly number: number
+  readonly beganMs?: number | undefined
   /** What it has changed, as long as no release or rollback has followed. */
   readonly changed: readonly string[]
   /** The last release that had served when it began to store. */

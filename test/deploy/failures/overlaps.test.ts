@@ -60,7 +60,7 @@ test('a failure beside a running deploy neither waits for it nor undoes it', asy
   await work.fails('deploy bad.js --app beside --name web')
   gate.isOpen = true
   expect(await good.ended).toStartWith('0 ')
-  expect(await work.ok('rollback beside')).toContain('has left nothing to undo')
+  expect(await work.ok('rollback beside')).toContain('beside was not changed')
   expect(await work.get('/t/beside/web')).toBe('new - -')
   await work.ok('rollback beside')
   expect(await work.get('/t/beside/web')).toBe('old')

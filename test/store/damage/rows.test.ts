@@ -153,7 +153,7 @@ test('damaged and lost rows of the state are refused, until a recovery drops the
     // An update must not make the rest of the row count as intact.
     await expect(state.proposeLocally(update)).rejects.toThrow(damaged)
     store.machine.settle()
-    expect(await namesOfDamage(store)).toHaveLength(3)
+    expect(await namesOfDamage(store)).toHaveLength(4)
   }
   flip(dir.path, 'state.db', 'APP-1')
   await recoverData(dir.path)

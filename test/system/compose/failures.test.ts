@@ -37,7 +37,7 @@ volumes: {rows: , uploads: }`
 
   const { stderr, code } = await work.run('rollback shop', options)
   expect(code, stderr).toBe(0)
-  expect(stderr.match(/--before-deploy \d+/g)).toEqual(['--before-deploy 2'])
+  expect(stderr).toMatch(/--before-deploy 2\nan earlier deploy has failed.* --snapshots db=\d+\n/)
   expect(stderr).toMatch(/web no longer mounts uploads; its files stay in the volume/)
   expect(stderr).not.toContain('volumes rm')
   for (const name of ['migrate', 'web'])

@@ -74,7 +74,7 @@ test('a stack goes back in order and without jobs, also from a failed deploy', a
   )
   expect(await user.sh('docs', 'cat /tmp/mark')).toBe('same')
   expect(await user.ok('fns')).not.toContain('cache')
-  const [, restore] = /before that deploy: fnd (.*)/.exec(stderr) ?? []
+  const [, restore] = /before release 2: fnd (.*)/.exec(stderr) ?? []
   await user.ok(`${restore} --yes`)
   expect(await user.sh('web', 'cat /rows/jobs')).not.toContain('job2')
 

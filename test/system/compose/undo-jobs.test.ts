@@ -51,9 +51,9 @@ test('a rollback stops at a failed job, and the restored files fit the older ima
   await deploy(2, 1)
   await run('volumes cp broken shop/db:/data/broken')
   await deploy(2, 2, 1)
-  expect(await run('rollback shop/')).toMatch(/--before-deploy 4\n.*nothing to undo/s)
+  expect(await run('rollback shop/')).toMatch(/--snapshots db=\d+\n.*shop was not changed/s)
   const output = await run('rollback shop/')
-  expect(output).toMatch(/older image box:1.*skips deploy 3.*rolled back deploy 2/s)
+  expect(output).toMatch(/older image box:1.*rolled back shop to release 1/s)
 
   const restore = `${/fnd (volumes restore .*)/.exec(output)?.[1]} --yes`
   const undoOf = async () => /to undo this, run: fnd (.*)/.exec(await run(restore))?.[1] ?? ''
@@ -66,5 +66,5 @@ test('a rollback stops at a failed job, and the restored files fit the older ima
   expect(await undoOf()).not.toBe(undo)
 
   const refusal = await work.fails('volumes restore shop/ --before-deploy 99')
-  expect(await run(/with: fnd (.*)/.exec(refusal)?.[1] ?? '')).toContain('rollback of 2')
+  expect(await run(/with: fnd (.*)/.exec(refusal)?.[1] ?? '')).toContain('rollback to 1')
 }, 400_000)

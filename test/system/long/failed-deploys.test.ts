@@ -13,16 +13,14 @@ import {
 const fnd = await openServer()
 afterAll(() => fnd.close())
 
-test('--rollback-on-failure leaves an earlier failed deploy to fnd rollback', async () => {
+test('--rollback-on-failure undoes an earlier failed deploy too', async () => {
   await using shop = await deployedStack(fnd)
   await shop.fail(stack(shop.app, 4, true))
   await shop.fail(stack(shop.app, 5, true), ' --rollback-on-failure')
-  expect(await shop.serves()).toBe('release 4')
-  await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
 })
 
-test('a failed deploy and its fix are undone together, without what was set between', async () => {
+test('a failed deploy and its fix are undone together, with a change that never served', async () => {
   await using shop = await deployedStack(fnd)
   await shop.fail(stack(shop.app, 4, true, 'config: { A: "4" }\n'))
   await shop.user.run(`config set ${shop.app} HAND=1`)
@@ -31,7 +29,7 @@ test('a failed deploy and its fix are undone together, without what was set betw
   await shop.user.ok('deploy')
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 3')
-  expect((await fnd.ok(`GET /v2/apps?name=${shop.app}`)).items[0].config).toEqual({ HAND: '1' })
+  expect((await fnd.ok(`GET /v2/apps?name=${shop.app}`)).items[0].config?.HAND).toBeUndefined()
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 2')
 })
@@ -57,7 +55,7 @@ test('the deploys of a stopped service do not count as failed', async () => {
 })
 
 test.each([
-  [' --rollback-on-failure', 'rolled back deploy 1 of', 'release 3'],
+  [' --rollback-on-failure', 'to release 4', 'release 3'],
   ['', 'to undo all that this deploy has stored', 'release 4'],
 ])(
   'the first deploy after a restore is not taken for that of a new app:%s',
@@ -69,16 +67,6 @@ test.each([
     expect(await shop.serves()).toBe(served)
   },
 )
-
-test('a failure is undone with its fix, although one service went back between', async () => {
-  await using shop = await deployedStack(fnd)
-  await shop.fail(stack(shop.app, 4, true))
-  await shop.user.ok(`rollback ${shop.app}/web`)
-  shop.user.write(stack(shop.app, 4))
-  await shop.user.ok('deploy')
-  await shop.user.ok(`rollback ${shop.app}`)
-  expect(await shop.serves()).toBe('release 3')
-})
 
 test('a rollback does not bring back a version that the user gave up after a failure', async () => {
   await using shop = await deployedStack(fnd)

@@ -81,9 +81,8 @@ async function planAndUndo(
   if (deploy.number === 0) {
     if (await overridesFailure(session, app.name, deploy, next !== null))
       return planAndUndo(session, app, { deploy: next ?? 0 })
-    const [newest] = items
-    if (newest?.incomplete && newest.snapshots.length > 0)
-      terminal.note(describeData(app.name, newest))
+    const failed = items.slice(0, 1).filter(one => one.incomplete && one.snapshots.length > 0)
+    if (failed.length > 0) terminal.note(describeData(app.name, failed))
     return send({ deploy: 0 })
   }
   const target = items.find(({ number }) => number === to)
@@ -92,11 +91,9 @@ async function planAndUndo(
   for (const change of plan.changes) terminal.note(printable(describeChange(change)))
   await confirmRollback(session, plan.warnings)
   const first = to ?? (plan.failed_tries.at(-1) ?? deploy).number - 1
-  const restorable = items.findLast(
-    one => one.number > first && one.undone_by === null && one.snapshots.length > 0,
-  )
+  const undone = items.filter(one => one.number > first && one.undone_by === null)
   const body = { ...wanted, deploy: deploy.number }
-  return showStartsDuring(session, app.name, undo(session, app, body, restorable))
+  return showStartsDuring(session, app.name, undo(session, app, body, undone))
 }
 
 type Origin = Pick<WireDeployRecord, 'author' | 'created_at'>
@@ -137,12 +134,11 @@ export async function confirmRollback(
   if (warnings.length > 0 && !flags.yes && isInteractive(terminal)) await requireWord('rollback')
 }
 
-/** `restorable` is the oldest of the undone deploys that has taken snapshots. */
 async function undo(
   session: Session,
   app: WireApp,
   body: RollbackInput,
-  restorable?: WireDeployRecord,
+  undone: readonly WireDeployRecord[],
 ): Promise<WireRollback> {
   await using _ = await watchSyncedFiles(session, app.name)
   const checkApp = await prepareAppCheck(session, app.id)
@@ -150,12 +146,13 @@ async function undo(
   const { response, rollouts, changed } = await sendChange(session, rollbackRoute, input)
   const result = await session.client.read(response)
   // The note comes first, because the former code may not start until its data is back too.
-  session.terminal.note(describeData(app.name, restorable))
+  session.terminal.note(describeData(app.name, undone))
   try {
     await followRollouts(session, rollouts)
     await checkApp(changed, 'running')
   } catch (error) {
-    const advice = restorable && (await adviseOnRestore(session, app, error))
+    const canRestore = undone.some(one => one.snapshots.length > 0)
+    const advice = canRestore && (await adviseOnRestore(session, app, error))
     const cure = advice ? `; ${advice}` : ''
     session.terminal.note(`the rollback is stored, so another one would go further back${cure}`)
     throw error
@@ -168,11 +165,20 @@ function describeChange({ action, name, details }: ProjectChange): string {
   return `  ${name}${verb}${details.length > 0 ? `: ${details.join(', ')}` : ''}`
 }
 
-function describeData(app: string, restorable: WireDeployRecord | undefined): string {
-  const fact = 'a rollback leaves data as it is'
-  if (restorable === undefined) return fact
-  const deploy = restorable.incomplete ? 'the failed deploy' : `release ${restorable.number}`
-  return `${fact}; to take all volumes back to before ${deploy}: ${restoreCommandOf(app, restorable)}`
+/** `undone` begins with the newest. */
+function describeData(app: string, undone: readonly WireDeployRecord[]): string {
+  const first = undone.findLast(one => one.snapshots.length > 0)
+  const deploy = first?.incomplete ? 'the failed deploy' : `release ${first?.number}`
+  const restore =
+    first && `; to take all volumes back to before ${deploy}: ${restoreCommandOf(app, first)}`
+  const { failed_snapshots: snapshots } =
+    undone.findLast(one => one.failed_snapshots?.length && one.number <= (first ?? one).number) ??
+    {}
+  const earlier =
+    snapshots &&
+    '\nan earlier deploy has failed, and may have changed data too; to go back to before that one: ' +
+      restoreCommandOf(app, { kind: 'unfinished', number: 0, snapshots })
+  return `a rollback leaves data as it is${restore ?? ''}${earlier ?? ''}`
 }
 
 function hasChanges({ changes }: WireRollback): boolean {

@@ -29,10 +29,10 @@ export async function noteHowToUndo(session: Session, name: string): Promise<voi
   }
 }
 
-/** An unfinished deploy has no number of its own, so its command names the snapshots. */
+/** A failed deploy has no number of its own, so its command names the snapshots. */
 export function restoreCommandOf(
   app: string,
-  { kind, number, snapshots }: WireDeployRecord,
+  { kind, number, snapshots }: Pick<WireDeployRecord, 'kind' | 'number' | 'snapshots'>,
 ): string {
   const pairs = snapshots.map(one => `${one.volume.slice(app.length + 1)}=${one.number}`)
   const point =

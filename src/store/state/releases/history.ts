@@ -62,7 +62,7 @@ export class History {
       ({ volumeId }) => !old?.snapshots?.some(one => one.volumeId === volumeId),
     )
     const deploy: OpenDeploy = {
-      ...{ holdsRollback: true, ...old, id, atMs, author, commit },
+      ...{ holdsRollback: true, beganMs: atMs - mark.ageMs, ...old, id, atMs, author, commit },
       number: old?.number || this.draft.number,
       previous: old?.number ? old.previous : lastServedOf(this.last),
       changed: [...new Set([...(old?.changed ?? []), ...names])].sort(),
@@ -89,13 +89,13 @@ export class History {
       JSON.stringify([files, profiles ?? []]) !==
         JSON.stringify([last?.files, last?.profiles ?? []])
     const fields = { id, atMs, author, commit, snapshots, changed, previous }
+    removeOpenDeploy(this.#tx, this.#app.name, id)
     this.save(
       { kind: 'deploy', ...fields, ...(files && { files, profiles }) },
       changed.length > 0 || Boolean(snapshots?.length) || hasOtherFiles,
     )
-    removeOpenDeploy(this.#tx, this.#app.name, id)
     this.#tx.run("DELETE FROM wanted_files WHERE app_id = ? AND deploy_id <> ''", this.#app.id)
-    this.settleDeploys()
+    this.settleDeploys(deploy.beganMs)
   }
 
   /** Undoing a failed deploy leads back to the last release, and so saves none. */
@@ -113,7 +113,7 @@ export class History {
         putRelease(this.#tx, this.#app.id, { ...one, undoneBy: this.draft.number })
       this.save({ kind: 'rollback', ...fields, undoes: this.last?.number }, true)
     }
-    this.settleDeploys(() => true)
+    this.settleDeploys(Infinity, () => true)
   }
 
   /** Saves the draft if it differs from the last release, or if `isForced`. */
@@ -132,7 +132,10 @@ export class History {
       assert(draft.versionOf(draft.appId) !== undefined, 'a release has its app')
       const running = rollouts.filter(one => !failed.includes(one)).map(({ fn }) => fn.id)
       const waitsFor = [...new Set([...running, ...this.#findUntried(changed)])]
-      const inherited = { files: last?.files, profiles: last?.profiles }
+      const failedSnapshots = openDeploysOf(tx, this.#app.name).findLast(
+        one => one.number === draft.number && one.snapshots?.length,
+      )?.snapshots
+      const inherited = { files: last?.files, profiles: last?.profiles, failedSnapshots }
       putRelease(tx, draft.appId, {
         ...inherited,
         ...fields,
@@ -140,7 +143,7 @@ export class History {
         changed,
         waitsFor,
       })
-      this.settleDeploys()
+      this.settleDeploys(fields.id === undefined ? Infinity : 0)
     }
     const next = isSaved ? new Draft(tx, draft.appId, draft.number + 1) : draft
     for (const { fn } of failed) next.put(fnObjectOf(presentFnOf(tx, fn)))
@@ -162,11 +165,16 @@ export class History {
       })
   }
 
-  /** Failed deploys no longer decide a rollback. One that has the lock may yet undo itself. */
-  settleDeploys(isEnded = (id: string): boolean => !this.#holdsLock(id)): void {
-    for (const one of openDeploysOf(this.#tx, this.#app.name))
-      if ((one.holdsRollback || one.changed.length > 0) && isEnded(one.id))
-        putOpenDeploy(this.#tx, this.#app.name, { ...one, changed: [], holdsRollback: false })
+  /**
+   * Failed deploys no longer decide a rollback, but one that has the lock may yet undo itself. The
+   * rollback for a failure after `sinceMs` may be waiting for the lock, and so stays held back.
+   */
+  settleDeploys(sinceMs = Infinity, isEnded = (id: string): boolean => !this.#holdsLock(id)): void {
+    for (const one of openDeploysOf(this.#tx, this.#app.name)) {
+      if (!(one.holdsRollback || one.changed.length > 0) || !isEnded(one.id)) continue
+      const holdsRollback = one.holdsRollback && one.atMs > sinceMs
+      putOpenDeploy(this.#tx, this.#app.name, { ...one, changed: [], holdsRollback })
+    }
   }
 
   #holdsLock(id: string): boolean {

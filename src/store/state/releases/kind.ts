@@ -58,7 +58,7 @@ const rules = {
       else if (name !== undefined) {
         const old = openDeploysOf(tx, name).find(one => one.id === id)
         const report = { id, atMs, author, fns, isReported: true, holdsRollback: !rollsBack }
-        putOpenDeploy(tx, name, { number: 0, changed: [], ...old, ...report })
+        putOpenDeploy(tx, name, { number: 0, changed: [], beganMs: atMs, ...old, ...report })
         dropOldOpenDeploys(tx, name, atMs)
       }
       return done()
