@@ -285,6 +285,8 @@ export const unbatchedFiles: readonly string[] = [
 export const costlyFiles: readonly string[] = [
   'test/deploy/live/broken-pages.test.ts',
   'test/deploy/live/crashes.test.ts',
+  'test/deploy/live/declared.test.ts',
+  'test/deploy/live/renames.test.ts',
   'test/deploy/service-wording.test.ts',
   'test/exec/docker/formats-hot.test.ts',
   'test/exec/process/process.test.ts',

@@ -124,6 +124,14 @@ const fn = wireObject(
           'deploys have sent in this field.',
       }),
     ),
+    declared_schedules: t.Optional(
+      t.Array(t.String(), {
+        description: 'The names of its schedules. Those that only earlier lists had are removed.',
+      }),
+    ),
+    declares_triggers: t.Optional(
+      t.Boolean({ description: 'Its triggers replace those of earlier requests with this field.' }),
+    ),
     requires: t.Optional(
       t.Array(t.String(), { description: 'Variables that must be set in config or as secrets.' }),
     ),

@@ -1,4 +1,4 @@
-import { afterAll } from 'bun:test'
+import { afterAll, expect } from 'bun:test'
 import { join } from 'node:path'
 import { openServer } from '../api/access/server.ts'
 import { type InProcessOptions, runInProcess } from '../cli/in-process.ts'
@@ -14,10 +14,21 @@ export class InProcessWorkspace extends BaseWorkspace<InProcessOptions> {
     this.#server = { url, token: root }
   }
 
-  async run(line: string, options: InProcessOptions = {}) {
+  run(line: string, options: InProcessOptions = {}) {
+    return this.#runWords(line.split(' '), options)
+  }
+
+  /** Like `ok`, for arguments that have spaces. Returns standard error. */
+  async okWith(words: readonly string[]): Promise<string> {
+    const { code, stderr } = await this.#runWords(words, {})
+    expect(code, stderr).toBe(0)
+    return stderr
+  }
+
+  async #runWords(words: readonly string[], options: InProcessOptions) {
     const env = { ...options.env, HOME: join(this.dir, '.home') }
     const all = { server: this.#server, cwd: this.dir, ...options, env }
-    const { exitCode: code, ...output } = await runInProcess(line.split(' '), all)
+    const { exitCode: code, ...output } = await runInProcess([...words], all)
     return { ...output, code }
   }
 }

@@ -13,6 +13,7 @@ import { allowedPortsSetting, publishSetting } from '../../model/network/publish
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
 import { retiredMarker } from '../../model/releases/release.ts'
+import { declaredSchedulesKey, declaredTriggersKey } from '../../model/schedules/declared.ts'
 import { needsNodeMarker } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
 import { sharedPortMarker, tcpOnlySetting } from '../../model/services/visitors.ts'
@@ -76,6 +77,8 @@ const unlistedKeys = [
   needsNodeMarker,
   sharedPortMarker,
   retiredMarker,
+  declaredSchedulesKey,
+  declaredTriggersKey,
 ]
 
 /** Shows the values of the network settings, which are not secret and which a reviewer needs. */

@@ -6,16 +6,11 @@ import { runsOnce } from '../../model/images/service.ts'
 import { keptKeysSince } from '../../model/kept-keys.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
 import { hasPrivatePorts } from '../../model/network/private-ports.ts'
-import type { App, Fn, Trigger } from '../../model/objects.ts'
+import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
 import { isFinished } from '../../model/services/finished.ts'
-import {
-  digestSetting,
-  hiddenValue,
-  invokeKeySetting,
-  triggerSettings,
-} from '../../model/settings/settings.ts'
+import { digestSetting, hiddenValue, invokeKeySetting } from '../../model/settings/settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
 import { patchedApp } from '../../store/state/kinds/apps.ts'
 import { patchedFn } from '../../store/state/kinds/fns.ts'
@@ -52,6 +47,12 @@ import {
 } from '../objects/validate.ts'
 import { differences, withRemovals } from './compare.ts'
 import {
+  declarationsOf,
+  isReplaceable,
+  scheduleRemovalsOf,
+  withoutDroppedSchedules,
+} from './declared.ts'
+import {
   checkPathIsFree,
   findKeptTrigger,
   hasOnlySchedules,
@@ -59,6 +60,7 @@ import {
   widenToPrefix,
 } from './default-trigger.ts'
 import { planSecrets, type SecretsDeps, withSecretNames } from './secrets.ts'
+import { addressText, isSameAddress, lostHostsOf } from './trigger-addresses.ts'
 import { findRenamed, planFiles, planVolumes, retirementOf } from './volumes.ts'
 
 type PlanDeps = WithAdminRequest<AdminDeps & EnvironmentDeps & SecretsDeps>
@@ -137,10 +139,11 @@ export class Plan {
       }
     }
     this.renamed = findRenamed(input, stored, this.fns)
-    if (input.is_whole && input.prune) {
-      const names = new Set(input.functions.map(({ name }) => name))
-      for (const fn of stored) if (!names.has(fn.name)) this.#removeFn(fn)
-    } else for (const pair of this.renamed) this.#stopRenamed(...pair)
+    const names = new Set(input.functions.map(({ name }) => name))
+    for (const fn of input.is_whole ? stored.filter(({ name }) => !names.has(name)) : [])
+      if (input.prune) this.#removeFn(fn)
+      else this.#removeSchedules(fn)
+    if (!input.is_whole || !input.prune) for (const pair of this.renamed) this.#stopRenamed(...pair)
     if (!input.is_single) this.#checkAddresses()
     // A dry run has uploaded no files.
     if (volumes === undefined || input.dry_run) return
@@ -216,7 +219,7 @@ export class Plan {
   }
 
   #planFn(given: ProjectFn, old: Fn | undefined): Fn {
-    const wanted = withSecretNames(given)
+    const wanted = withoutDroppedSchedules(withSecretNames(given), old)
     const row = old === undefined ? this.#createFn(wanted) : this.#updateFn(wanted, old)
     const secrets = planSecrets(this.#deps, wanted.secrets, row, old)
     if (secrets !== undefined) {
@@ -296,6 +299,19 @@ export class Plan {
     )
   }
 
+  /** A function that is renamed would otherwise run its jobs under both names. */
+  #removeSchedules(fn: Fn): void {
+    const annotations = scheduleRemovalsOf(fn)
+    if (annotations === undefined) return
+    this.#annotate(fn, annotations)
+    this.#recordChange('update', [fn.name], differences(fn, patchedFn(fn, { annotations })))
+  }
+
+  #annotate({ id }: Fn, annotations: Annotations): void {
+    const atMs = this.#deps.clock.nowMs()
+    this.#writes.push({ type: 'fn.update', id, atMs, patch: { annotations } })
+  }
+
   #removeFn(fn: Fn): void {
     const triggers = this.#triggersOf(fn)
     for (const { id } of triggers) this.#removedTriggerIds.add(id)
@@ -316,9 +332,10 @@ export class Plan {
 
   #planTriggers(fn: Fn, input: ProjectFn, servesHttp: boolean | undefined): void {
     const stored = this.#triggersOf(fn)
+    const staying = stored.filter(one => !isReplaceable(one, fn, input))
     const wanted =
       input.triggers?.map(one => withOwnDefaultHost(this.#deps, { app: this.app, fn }, one)) ??
-      this.#defaultTriggers(fn, input, stored, servesHttp)
+      this.#defaultTriggers(fn, input, staying, servesHttp)
     checkUniqueNames(wanted, 'triggers')
     const unnamed = new Set(stored.filter(old => !wanted.some(({ name }) => name === old.name)))
     const planned = wanted.map(trigger => {
@@ -330,11 +347,14 @@ export class Plan {
       return this.#updateTrigger(fn, trigger, old)
     })
     const { prune, is_single: isSingle } = this.input
-    for (const old of prune ? unnamed : []) {
+    for (const old of [...unnamed].filter(one => prune || !staying.includes(one))) {
+      unnamed.delete(old)
       this.#removeTrigger(old)
       this.#recordChange('delete', [fn.name, old.name], [addressText(old), ...lostHostsOf([old])])
     }
-    const shown = [...planned, ...(prune || isSingle ? [] : unnamed)].sort(byName)
+    const declarations = declarationsOf(fn, input, planned)
+    if (declarations !== undefined) this.#annotate(fn, declarations)
+    const shown = [...planned, ...(isSingle ? [] : unnamed)].sort(byName)
     const main = shown.find(one => hostsOf(one.annotations).length > 0) ?? shown[0]
     if (main !== undefined) this.mainTriggerIds.set(fn.id, main.id)
   }
@@ -438,26 +458,6 @@ export class Plan {
       added.put(trigger)
     }
   }
-}
-
-/** Detects a renamed trigger: the source is the same and the methods overlap. */
-function isSameAddress(old: Trigger, wanted: ProjectTrigger): boolean {
-  if (old.source !== wanted.source) return false
-  const { annotations } = patchedTrigger(old, triggerPatch(wanted, old))
-  return methodsOverlap(old.annotations, annotations)
-}
-
-function addressText({ source, annotations }: Trigger): string {
-  const { methods } = triggerSettings(annotations)
-  return methods === undefined ? source : `${methods.join()} ${source}`
-}
-
-/** Names the domains of triggers that are removed. Default names for development are left out. */
-function lostHostsOf(triggers: readonly Trigger[]): string[] {
-  return triggers
-    .flatMap(({ annotations }) => hostsOf(annotations))
-    .filter(({ name }) => !name.endsWith('.localhost'))
-    .map(({ name, path }) => `no longer serves ${name}${path}`)
 }
 
 function checkUniqueNames(items: readonly { readonly name: string }[], field: string): void {

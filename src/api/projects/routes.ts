@@ -205,8 +205,9 @@ function pruneOnlyChanges(deps: Deps, plan: Plan): ProjectChange[] {
   const { input } = plan
   if (input.prune || input.is_single) return []
   const planned = new Map(plan.changes.map(change => [change.name, change.details]))
+  const deleted = new Set(plan.changes.flatMap(one => (one.action === 'delete' ? one.name : [])))
   return prunedChanges(deps, input).flatMap(change => {
-    if (change.action === 'create') return []
+    if (change.action === 'create' || deleted.has(change.name)) return []
     const details = change.details.filter(detail => !planned.get(change.name)?.includes(detail))
     return details.length > 0 || change.action === 'delete'
       ? { ...change, action: 'keep', details }

@@ -11,6 +11,8 @@ import { listBacklogs } from '../backlogs.ts'
 import { requireConsent } from '../confirm.ts'
 import { pathWarning } from '../deploy/flags/address-check.ts'
 import { deploy } from '../deploy/pipeline.ts'
+import { recallStart } from '../deploy/plan/given-start.ts'
+import { checkHandovers } from '../deploy/plan/handover.ts'
 import { checkFieldsTogether } from '../deploy/plan/project-checks.ts'
 import { hintAtRedis } from '../deploy/plan/redis-hint.ts'
 import { planRepeatably } from '../deploy/plan/replan.ts'
@@ -23,7 +25,7 @@ import { buildFn, type CodeJob, type ProjectOptions } from './code.ts'
 import { inFieldWords } from './field-words.ts'
 import { type LeftBehind, listLeftBehind, renameWarnings, withRenameHint } from './left-behind.ts'
 import { findAppName, loadProject, type Project, type ProjectFn } from './load.ts'
-import { appRequest, fnRequest } from './request.ts'
+import { appRequest, declarationsOf, fnRequest } from './request.ts'
 import { checkStage, recordStage } from './stage-check.ts'
 import { ownAppOf, stageKey, stageValueOf } from './stage-rule.ts'
 import { projectWarnings } from './warnings.ts'
@@ -132,23 +134,18 @@ export async function targetOf(
       // A ready image has other packages than the directory, and a Compose file its own Redis.
       if (app.redis === undefined && !isDry && !fn.fields.image && !fn.build)
         await hintAtRedis(session, target, existing, path)
-      return buildFn({
-        ...shared,
-        session,
-        options,
-        appName: app.name,
-        fn,
-        annotations,
-        existing,
-        config,
-      })
+      const job = { ...shared, session, options, appName: app.name, fn, existing, config }
+      return buildFn(await withEarlierStart({ ...job, annotations }, path))
     }
-    return { name, isLabelled: true, annotations, build, fields }
+    const declared = declarationsOf(given, fn)
+    return { name, isLabelled: true, annotations, build, fields: { ...fields, ...declared } }
   })
   const backlogs = prune || isDry ? await listBacklogs(client) : []
   const dropped = storedFns.filter(old => project.isWhole && !fns.some(fn => fn.name === old.name))
   if (project.isWhole)
     for (const text of renameWarnings(storedFns, project.fns)) terminal.note(text)
+  const handover = { stored: storedFns, removed: prune ? dropped : [], wanted: fns }
+  if (storedApp) await checkHandovers(session, { ...handover, app: storedApp }, options)
   const left = prune ? await listLeftBehind(client, app.name, dropped) : []
   const pendingSecrets =
     storedApp && left.length > 0 ? await listPendingSecrets(client, storedApp.id) : []
@@ -180,6 +177,20 @@ export async function targetOf(
       await terminal.line(await describeProject(app.name, result, facts, options))
     },
   }
+}
+
+async function withEarlierStart(job: CodeJob, path: string): Promise<CodeJob> {
+  const { session, fn, existing } = job
+  const { start, exec, commands, mode = 'service', image, dockerfile } = fn.fields
+  const source = {
+    existing,
+    path: image === undefined ? path : undefined,
+    hasDockerfile: (dockerfile ?? fn.build) !== undefined,
+    isDeclared: (start ?? exec ?? commands?.web) !== undefined || mode !== 'service',
+    label: `${fn.name}: `,
+  }
+  const { options, annotations } = await recallStart(session, source, job.options)
+  return { ...job, options, annotations: { ...job.annotations, ...annotations } }
 }
 
 function sharedByBuilds({ fns }: Project, sharedConfig: CodeJob['sharedConfig']) {

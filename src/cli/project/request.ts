@@ -6,7 +6,7 @@ import { networkAnnotations } from '../../model/network/app-network.ts'
 import { hostAnnotations, hostField } from '../../model/routing/hosts.ts'
 import { methodsSetting } from '../../model/routing/methods.ts'
 import { fnChangesOf, fnFieldsOf, nameOf, sourceOf } from '../../model/routing/v1-route.ts'
-import { schedulePrefix } from '../../model/schedules/schedule.ts'
+import { isScheduleKey, schedulePrefix } from '../../model/schedules/schedule.ts'
 import { functionSettings } from '../../model/settings/function-settings.ts'
 import { annotationKeyOf, fieldNameOf } from '../../model/settings/setting.ts'
 import { toApiSettings } from '../../model/settings/setting-texts.ts'
@@ -86,6 +86,17 @@ export function fnRequest(fn: ProjectFn, flags: FnInput, variables: Variables) {
     share_host,
     ...(fn.secrets && { secrets: fn.secrets }),
     requires: expects?.config?.filter(one => one.required).map(one => one.name),
+  }
+}
+
+/** What the file itself says. `flagged` is the function with the deploy's flags applied. */
+export function declarationsOf({ fields }: ProjectFn, flagged: ProjectFn) {
+  const ofAnnotations = Object.keys(fields.annotations ?? {})
+    .filter(isScheduleKey)
+    .map(key => key.slice(schedulePrefix.length))
+  return {
+    declared_schedules: [...Object.keys(fields.schedules ?? {}), ...ofAnnotations],
+    declares_triggers: flagged.fields.triggers === fields.triggers,
   }
 }
 

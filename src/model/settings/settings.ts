@@ -27,6 +27,7 @@ import {
   shareHostSetting,
 } from '../routing/hosts.ts'
 import { methodsSetting } from '../routing/methods.ts'
+import { declaredSchedulesKey, declaredTriggersKey } from '../schedules/declared.ts'
 import { isScheduleKey, scheduleError } from '../schedules/schedule.ts'
 import { snapshotTimesError } from '../schedules/snapshot-times.ts'
 import { allSettings, functionSettings, isApiField } from './function-settings.ts'
@@ -98,6 +99,8 @@ export const longSettings = [
   allowedPortsSetting,
   allowHostSetting,
   deployedSecretsKey,
+  declaredSchedulesKey,
+  declaredTriggersKey,
 ]
 export const formats = formatNames
 

@@ -1,5 +1,6 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { configOf } from '../../../bundler/content.ts'
+import { statOf } from '../../../bundler/trace/references.ts'
 import { gitCommitOf } from '../../access/git-commit.ts'
 import { composeFilesAmong } from '../../compose/find.ts'
 import { addComposeOptions, checkWithoutCompose } from '../../compose/options.ts'
@@ -14,6 +15,7 @@ import { checkPathFlag } from '../flags/address-check.ts'
 import { addBuildOptions, addCodeOptions, refuseBuildFlags } from '../flags/code-options.ts'
 import { addHostOptions } from '../flags/hosts.ts'
 import { namesOf } from '../flags/names.ts'
+import { recallStart } from '../plan/given-start.ts'
 import { warnOfCertificates } from '../report/certificates.ts'
 import { checkRollbackOnFailure } from '../rollback-on-failure.ts'
 import { withServerChecks } from '../server.ts'
@@ -60,7 +62,10 @@ export function addDeploy(program: CliCommand): void {
     .option('--no-traffic', 'serve the new version only at its own URL')
     .option('--push', 'push the images that a project builds')
     .option('--update-images', 'also give databases the newest image of their tag or build')
-    .option('--force', 'deploy to an app that was deployed from another stage')
+    .option(
+      '--force',
+      "replace another stage's app, or a service whose secrets or volumes its successor lacks",
+    )
     .option('--rollback-on-failure', 'if the deploy fails, undo what it has changed')
     .addOption(noWaitOption())
     .option(...yesOption)
@@ -188,7 +193,7 @@ export async function prepareDeploy(
 ): Promise<PreparedDeploy> {
   // The first deploy begins here, before its build.
   const startsMs = [performance.now()]
-  const options = withServerChecks(session.client, flags)
+  let options = withServerChecks(session.client, flags)
   checkPathFlag(session, options.path)
   if (!options.trigger && (options.host || options.redirectWww)) {
     throw new CliError('usage', 'a host name needs a trigger', { hint: 'leave out --no-trigger' })
@@ -201,6 +206,7 @@ export async function prepareDeploy(
   if (dirs.length === 0) {
     checkSingleUse(path, options)
     await beginSingle()
+    options = await withEarlierStart(session, path, options)
   }
   const source = options.image === undefined ? (path ?? '.') : undefined
   if (source !== undefined && dirs.length === 0) {
@@ -245,6 +251,21 @@ export async function prepareDeploy(
     return (await import('../watch.ts')).mergeSources(path ?? '.', sources)
   }
   return { dirs, deploy: once }
+}
+
+async function withEarlierStart(
+  session: Session,
+  path: string | undefined,
+  options: DeployOptions,
+): Promise<DeployOptions> {
+  const source = options.image === undefined ? (path ?? '.') : undefined
+  if (source !== undefined && !statOf(source)?.isDirectory()) return options
+  const existing = await findExisting(session.client, namesOf(path ?? '.', options)).catch(error =>
+    Promise.reject(withAppHint(error, options)),
+  )
+  const recalled = await recallStart(session, { existing, path: source }, options)
+  const annotation = { ...options.annotation, ...recalled.annotations }
+  return { ...recalled.options, annotation }
 }
 
 /** Without `--app`, the app's name is only a default, so a token for another app gets a hint. */

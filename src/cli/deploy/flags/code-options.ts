@@ -7,7 +7,10 @@ import { collectValues, keyJson } from '../../flags/options.ts'
 export function addCodeOptions<C extends Command>(command: C): C {
   const mode = new Option('--mode <mode>', 'how a directory or an image runs (default: detected)')
   return command
-    .option('--start <command>', 'run the code as a web service with this shell command')
+    .option(
+      '--start <command>',
+      "run the code as a web service with this shell command; later deploys keep it until --start ''",
+    )
     .addOption(mode.choices(['function', 'service', 'static']))
     .option('--build', "install the project's packages and run its build script first")
     .option('--exec', 'the code is an executable instead of TypeScript or JavaScript')

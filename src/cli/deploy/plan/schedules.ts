@@ -2,6 +2,7 @@
 
 import type { DeclaredSchedule } from '../../../bundler/schedules.ts'
 import { fieldsOf, standardCron } from '../../../model/schedules/cron.ts'
+import { declaredSchedulesKey } from '../../../model/schedules/declared.ts'
 import {
   isScheduleKey,
   type ScheduleFields,
@@ -18,6 +19,8 @@ export interface Adoption {
   /** The function's annotations before the deploy. */
   readonly stored: ShownAnnotations
   readonly isPruned?: boolean | undefined
+  /** The deploy of a project removes the schedules that the project has made and dropped. */
+  readonly isProject?: boolean | undefined
   /** Whether the version gets only some calls. All versions share the schedules, so they stay. */
   readonly isStaged?: boolean
   /** Why none of the declared schedules can be adopted. */
@@ -25,12 +28,16 @@ export interface Adoption {
 }
 
 /** Returns the annotations to deploy, and a note for each schedule that is left out. Pure. */
-export function planAdoption({ declared, stored, isPruned, isStaged, obstacle }: Adoption) {
+export function planAdoption(adoption: Adoption) {
+  const { declared, stored, isPruned, isProject, isStaged, obstacle } = adoption
   const schedules = Object.entries(stored).filter(([key]) => isScheduleKey(key)) as [
     string,
     ScheduleFields,
   ][]
-  const own = isPruned ? [] : schedules.filter(([, { platform }]) => platform === undefined)
+  const ofProject = isProject ? String(stored[declaredSchedulesKey] ?? '').split(',') : []
+  const own = (isPruned ? [] : schedules)
+    .filter(([, { platform }]) => platform === undefined)
+    .filter(([key]) => !ofProject.includes(key.slice(schedulePrefix.length)))
   const adopted = schedules.filter(([, { platform }]) => platform !== undefined)
   if (isStaged) {
     const added = declared.filter(({ name }) => !(schedulePrefix + name in stored))

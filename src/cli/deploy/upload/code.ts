@@ -28,7 +28,13 @@ export async function buildAndUpload(
     const label = isLabelled ? `${name}: ` : ''
     const code = await upload(session, built, options)
     const adopted =
-      schedules && (await adoptSchedules(session, { ...schedules, stored }, options, label))
+      schedules &&
+      (await adoptSchedules(
+        session,
+        { ...schedules, stored, isProject: isLabelled },
+        options,
+        label,
+      ))
     const files = await uploadMountedFiles(session, built, options)
     const annotations = { ...adopted, ...code.annotations, ...files }
     const ids = { storedId: existing.fn?.id, appId: existing.app?.id }

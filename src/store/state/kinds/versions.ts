@@ -21,7 +21,7 @@ import {
   withStartSettings,
 } from './start-settings.ts'
 import { findUntriedVersion } from './untried-versions.ts'
-import { withoutWaitingSchedules } from './waiting-schedules.ts'
+import { withDroppedSchedules, withoutWaitingSchedules } from './waiting-schedules.ts'
 
 /** The part of a function that a rollback restores. */
 export type VersionContent = Pick<
@@ -293,7 +293,11 @@ function makeCurrent(tx: Tx, fn: Fn, version: number): Fn {
   // Going back keeps the older link, so that a second rollback goes further back.
   tx.run(sql, null, null, to.number > serving ? lastStarted : to.previous, fn.id, to.number)
   const cancelsDeploy = served?.version === to.number && to.number < from.number
-  return asVersion(cancelsDeploy ? withoutWaitingSchedules(fn, served.annotations) : fn, to)
+  if (!cancelsDeploy) return asVersion(fn, to)
+  const undone = withoutWaitingSchedules(fn, served.annotations)
+  // Nodes of the last release do not bring schedules back, and all nodes must agree.
+  const restores = clusterVersionOf(tx) >= 13
+  return asVersion(restores ? withDroppedSchedules(undone, served.annotations) : undone, to)
 }
 
 function keepsStartSettings(tx: Tx): boolean {

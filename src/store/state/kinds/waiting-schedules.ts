@@ -1,6 +1,7 @@
 /** Compares the schedules that are stored with those of the version that serves in a rollout. */
 import { parseExact, stringifyExact } from '../../../base/parse/json-text.ts'
 import type { Annotations, Fn } from '../../../model/objects.ts'
+import { declaredNamesOf, declaredSchedulesKey } from '../../../model/schedules/declared.ts'
 import { sortedMap } from '../rows.ts'
 
 const prefix = 'fnd.io/schedule.'
@@ -18,6 +19,19 @@ export function withoutWaitingSchedules(fn: Fn, served: Annotations): Fn {
     return old === undefined ? [] : [[key, withPauseOf(old, text)]]
   })
   return { ...fn, annotations: sortedMap(entries) }
+}
+
+/** Brings back the schedules that a deploy which never served has dropped from its project. */
+export function withDroppedSchedules(fn: Fn, served: Annotations): Fn {
+  const declared = declaredNamesOf(fn.annotations, declaredSchedulesKey)
+  const dropped = declaredNamesOf(served, declaredSchedulesKey)
+    .filter(name => !declared.includes(name))
+    .map(name => prefix + name)
+    .filter(key => !(key in fn.annotations))
+  if (dropped.length === 0) return fn
+  const keys = [...dropped, declaredSchedulesKey]
+  const restored = Object.fromEntries(Object.entries(served).filter(([key]) => keys.includes(key)))
+  return { ...fn, annotations: sortedMap(Object.entries({ ...fn.annotations, ...restored })) }
 }
 
 function isChangedSchedule(key: string, before: string | undefined, after: string): boolean {
