@@ -16,8 +16,11 @@ import { listFns, volumePathsOf } from '../objects.ts'
 import type { Session } from '../session.ts'
 
 /** The reasons which show that the program has run, and has then ended, hung or refused. */
-const programFailure =
-  /\bexit code [1-9]|\bSIG(?:ABRT|SEGV)|responds? (?:with|to GET)|got status|did not (?:pass|listen)|no HTTP response|was not ready/
+const programFailures = [
+  /\bexit code [1-9]|\bSIG(?:ABRT|SEGV)/,
+  /responds? (?:with|to GET)|got status|no HTTP response/,
+  /did not (?:pass|listen)|was not ready/,
+]
 
 /** Returns a sentence for the user if restoring the app's volumes may help. */
 export async function adviseOnRestore(
@@ -44,7 +47,8 @@ export async function adviseOnRestore(
 
 /** The later lines of a message are the program's output, or other failures. */
 export function hasProgramFailed(message: string): boolean {
-  return programFailure.test(message.split('\n')[0] ?? '')
+  const [first = ''] = message.split('\n')
+  return programFailures.some(pattern => pattern.test(first))
 }
 
 /**

@@ -58,7 +58,9 @@ test('a command fails if it breaks another service of the app', async () => {
   const db = `require('net')
     .createServer(socket => socket.on('error', () => {}).end(process.env.WORD ?? read()))
     .listen(7000)
-    function read() { try { return require('fs').readFileSync('data/word') } catch { return 'old' } }`
+    function read() {
+      try { return require('fs').readFileSync('data/word') } catch { return 'old' }
+    }`
   const ask = `require('net').connect(7000, 'db').on('error', () => response.writeHead(503).end())
     .on('data', word => response.writeHead(String(word) === 'new' ? 200 : 500).end(word))`
   const services = {

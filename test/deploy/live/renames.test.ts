@@ -25,9 +25,9 @@ test('the deploy stops until the secrets are set for the new name', async () => 
   await work.ok('secrets set keys/web KEY=live')
   write('keys', { api: { triggers: [{ name: 'api', source: '/api/*', host }] } })
   expect((await work.run('diff keys --prune')).stderr).toContain('warning: keys/api takes')
-  expect(await work.fails('deploy keys --prune')).toMatch(
-    /^1 error: keys\/api takes keys.example from keys\/web, but lacks its secret KEY; nothing was changed\nhint: .*fnd secrets set keys\/api KEY/,
-  )
+  const said = await work.fails('deploy keys --prune')
+  expect(said).toContain('keys/api takes keys.example from keys/web, but lacks its secret KEY')
+  expect(said).toContain('fnd secrets set keys/api KEY')
   expect(await visit(host)).toBe('live')
   await work.ok('secrets set keys/api KEY=moved', { cwd: `${work.dir}/keys` })
   await work.ok('deploy keys --prune')

@@ -1,10 +1,10 @@
 /** Compares the schedules that are stored with those of the version that serves in a rollout. */
 import { parseExact, stringifyExact } from '../../../base/parse/json-text.ts'
 import type { Annotations, Fn } from '../../../model/objects.ts'
-import { declaredNamesOf, declaredSchedulesKey } from '../../../model/schedules/declared.ts'
 import { sortedMap } from '../rows.ts'
 
 const prefix = 'fnd.io/schedule.'
+const declaredKey = 'fnd-deploy/schedules'
 
 /** The schedules that an update has added or changed. A pause does not count as a change. */
 export function changedSchedules(before: Annotations, after: Annotations): [string, string][] {
@@ -23,15 +23,21 @@ export function withoutWaitingSchedules(fn: Fn, served: Annotations): Fn {
 
 /** Brings back the schedules that a deploy which never served has dropped from its project. */
 export function withDroppedSchedules(fn: Fn, served: Annotations): Fn {
-  const declared = declaredNamesOf(fn.annotations, declaredSchedulesKey)
-  const dropped = declaredNamesOf(served, declaredSchedulesKey)
+  const declared = declaredIn(fn.annotations)
+  const dropped = declaredIn(served)
     .filter(name => !declared.includes(name))
     .map(name => prefix + name)
     .filter(key => !(key in fn.annotations))
   if (dropped.length === 0) return fn
-  const keys = [...dropped, declaredSchedulesKey]
+  const keys = [...dropped, declaredKey]
   const restored = Object.fromEntries(Object.entries(served).filter(([key]) => keys.includes(key)))
   return { ...fn, annotations: sortedMap(Object.entries({ ...fn.annotations, ...restored })) }
+}
+
+/** Like the keys above, this is not shared with live code, because old entries are replayed. */
+function declaredIn(annotations: Annotations): string[] {
+  const names = parseExact(annotations[declaredKey] ?? '""')
+  return typeof names === 'string' ? names.split(',') : []
 }
 
 function isChangedSchedule(key: string, before: string | undefined, after: string): boolean {
