@@ -1,7 +1,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import { nearNames } from '../../base/near.ts'
 import type { WireNode, WireNodes } from '../../wire/cluster.ts'
-import { waitForVolumesToLeave } from '../apps/volumes/drain.ts'
+import { prepareDrainCheck, waitForVolumesToLeave } from '../apps/volumes/drain.ts'
 import type { FndClient } from '../client.ts'
 import { yesOption } from '../confirm.ts'
 import { formatTable, printTable } from '../output/table.ts'
@@ -125,10 +125,12 @@ function addDrain(nodes: CliCommand): void {
     .run(async (session, word: string, { force }: { force?: boolean }) => {
       const { id } = await requireNode(session.client, word)
       const input = { node_id: id, query: force ? { force: 'true' } : {} }
+      const checkApps = await prepareDrainCheck(session, id)
       const node = await session.client.request('POST /fnd/v1/nodes/:node_id/drain', input)
       await waitForVolumesToLeave(session, id)
       await waitForWorkersToStop(session, id)
       await session.print(node, () => `node ${node.name} (${id}) drained`)
+      await checkApps()
     })
 }
 

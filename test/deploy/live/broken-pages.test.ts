@@ -54,6 +54,13 @@ test('a version may fail while it warms up, or if the old one has begun to fail'
   expect(await visitWeb('spared')).toBe('200 four')
 })
 
+test('a version that has never run here is started for the comparison', async () => {
+  work.write(page('web', 'one'))
+  await work.ok(deployOf('asleep', ' --no-always-on --no-check'))
+  work.write(page('web', 'two', '500'))
+  expect(await work.fails(deployOf('asleep'))).toContain('GET / responds with 500')
+})
+
 test('a command fails if it breaks another service of the app', async () => {
   const db = `require('net')
     .createServer(socket => socket.on('error', () => {}).end(process.env.WORD ?? read()))

@@ -51,7 +51,7 @@ test('a volume stops it too, unless the former service stays or --force is given
 
   await work.ok('secrets set files/site KEY=live')
   write('files', { other: { host } })
-  await work.fails('deploy files --prune')
-  await work.ok('deploy files --prune --force')
+  expect(await work.fails('deploy files --prune --yes')).toContain('lacks its secret KEY')
+  await work.ok('deploy files --prune --force --yes')
   expect(await visit(host)).toBe('no key')
 })

@@ -186,6 +186,27 @@ volumes: {rows: }`,
   expect(await reader.run('fnd exec renamed/new -- ls /renamed')).toBe('new\nold')
 })
 
+test('neither a page that fails nor a rename without the data takes a domain over', async () => {
+  const reader = new Reader(server)
+  const script =
+    'mkdir -p /tmp/w/cgi-bin; cd /tmp/w; ' +
+    `printf '#!/bin/sh\\nprintf "HTTP/1.0 %s x\\\\r\\\\n\\\\r\\\\n"' $$S > cgi-bin/index.cgi; ` +
+    'chmod +x cgi-bin/index.cgi; exec httpd -f -p 80'
+  const deploy = (name: string, status: number, volumes: string[]) => {
+    const own = { image: 'like-httpd:1', command: ['sh', '-c', script], ports: [80], volumes }
+    const service = { ...own, environment: { S: status }, 'x-fnd': { host: 'live.localhost' } }
+    const file = { name: 'live', services: { [name]: service }, volumes: { rows: {} } }
+    reader.write({ 'compose.yaml': JSON.stringify(file) })
+    return reader.run('fnd deploy compose.yaml --prune --yes 2>&1 || echo "exit code $?"')
+  }
+  expect(await deploy('old', 200, ['rows:/rows'])).not.toContain('exit code')
+  expect(await deploy('old', 500, ['rows:/rows'])).toMatch(/responds with 500.*exit code 1/s)
+  expect(await reader.statusOf('http://live.localhost/')).toBe(200)
+  expect(await deploy('new', 200, [])).toMatch(/named volume rows:\/rows.*exit code 1/s)
+  expect(await deploy('new', 200, ['rows:/rows'])).not.toContain('exit code')
+  expect(await reader.statusOf('http://live.localhost/')).toBe(200)
+})
+
 test('fnd dev deploys the files again when .env changes', async () => {
   const reader = new Reader(server)
   reader.write({

@@ -2,12 +2,23 @@
 import { CliError } from '../../../base/cli-error.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import type { Session } from '../../session.ts'
+import { listVolumes } from './find.ts'
+import { prepareVolumeCheck } from './users.ts'
 
 const pollMs = 250
 /** Long enough for an election, and for the leader to begin a move. */
 const idleMsMax = 30_000
 /** A member of a replica group leaves only while the others are up. */
 const memberWaitMsMax = 900_000
+
+/** The apps whose volumes leave the node restart on another one, where they may not work. */
+export async function prepareDrainCheck(
+  session: Session,
+  node: number,
+): Promise<() => Promise<void>> {
+  const volumes = (await listVolumes(session.client)).filter(one => one.node === node)
+  return prepareVolumeCheck(session, volumes, 'stored')
+}
 
 export async function waitForVolumesToLeave(
   { client, terminal }: Session,

@@ -1,6 +1,6 @@
+import { statSync } from 'node:fs'
 import { CliError } from '../../../base/cli-error.ts'
 import { configOf } from '../../../bundler/content.ts'
-import { statOf } from '../../../bundler/trace/references.ts'
 import { gitCommitOf } from '../../access/git-commit.ts'
 import { composeFilesAmong } from '../../compose/find.ts'
 import { addComposeOptions, checkWithoutCompose } from '../../compose/options.ts'
@@ -15,7 +15,6 @@ import { checkPathFlag } from '../flags/address-check.ts'
 import { addBuildOptions, addCodeOptions, refuseBuildFlags } from '../flags/code-options.ts'
 import { addHostOptions } from '../flags/hosts.ts'
 import { namesOf } from '../flags/names.ts'
-import { recallStart } from '../plan/given-start.ts'
 import { warnOfCertificates } from '../report/certificates.ts'
 import { checkRollbackOnFailure } from '../rollback-on-failure.ts'
 import { withServerChecks } from '../server.ts'
@@ -259,7 +258,9 @@ async function withEarlierStart(
   options: DeployOptions,
 ): Promise<DeployOptions> {
   const source = options.image === undefined ? (path ?? '.') : undefined
-  if (source !== undefined && !statOf(source)?.isDirectory()) return options
+  if (source !== undefined && !statSync(source, { throwIfNoEntry: false })?.isDirectory())
+    return options
+  const { recallStart } = await import('../plan/given-start.ts')
   const existing = await findExisting(session.client, namesOf(path ?? '.', options)).catch(error =>
     Promise.reject(withAppHint(error, options)),
   )

@@ -134,9 +134,7 @@ async function lackedSecrets(
   ]
 }
 
-/** A stopped service serves nobody, and stopping it is the first step of copying its files. */
 function lackedVolumes({ app, stored }: HandoverFacts, { former, successor }: Handover): Lack[] {
-  if (former.annotations?.[stoppedSetting] !== undefined) return []
   const present = stored.find(({ name }) => name === successor.name)?.annotations
   const wanted = { ...present, ...successor.annotations }
   const mounted = namedMounts.read(String(wanted[namedVolumesSetting] ?? '')) ?? []
@@ -149,7 +147,9 @@ function lackedVolumes({ app, stored }: HandoverFacts, { former, successor }: Ha
     }))
   const from = `${app.name}/${former.name}`
   const to = `${app.name}/${successor.name}`
-  const paths = volumePathsOf(former.annotations)
+  // These files can be copied only after the deploy, and stopping the service is the first step.
+  const isStopped = former.annotations?.[stoppedSetting] !== undefined
+  const paths = (isStopped ? [] : volumePathsOf(former.annotations))
     .filter(path => ![present, wanted].every(one => volumePathsOf(one).includes(path)))
     .map(path => ({
       what: `its volume ${path}`,
