@@ -39,6 +39,11 @@ test('a schedule goes with its name in the file, or with its function', async ()
   expect(await schedulesOf('timed')).toEqual(['a billing', 'a manual'])
   expect(await work.ok('diff timed')).toContain('no changes')
 
+  await work.ok('rollback timed')
+  expect(await schedulesOf('timed')).toEqual(['a charge', 'a manual'])
+  await deploy('timed', renamed)
+  expect(await schedulesOf('timed')).toEqual(['a billing', 'a manual'])
+
   // The name is free again, so a schedule that gets it by hand stays.
   await work.ok('schedules add timed/a @hourly --name charge')
   await deploy('timed', { b: job({ schedules: { billing: nightly } }) })
