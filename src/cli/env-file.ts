@@ -86,6 +86,7 @@ export function parseEnv(
   let at = 0
   let line = 1
   let previous = ''
+  const names = new Set<string>()
   const take: Take = pattern => {
     pattern.lastIndex = at
     const match = pattern.exec(text)
@@ -117,7 +118,7 @@ export function parseEnv(
       warn(`warning: ${where}: ${cause}, but sets a variable of its own; join the lines`)
     } else if (read.caveat) warn(`warning: ${where}: the value of ${name} ${read.caveat}`)
     const isLiteral = text.slice(valueStart, at).trimStart().startsWith("'")
-    const reference = isLiteral ? undefined : findReference(read.value, entries)
+    const reference = isLiteral ? undefined : findReference(read.value, names)
     if (reference !== undefined) {
       const advice = 'write the value out, or put it in single quotes'
       warn(
@@ -125,6 +126,7 @@ export function parseEnv(
       )
     }
     entries.push([name, read.value])
+    names.add(name)
   }
   return entries
 }
@@ -133,10 +135,10 @@ export function parseEnv(
  * Describes a variable that Compose or dotenv-expand would insert. A bare `$` is common in
  * passwords, so it counts only before a name that the file has set.
  */
-function findReference(value: string, earlier: readonly [string, string][]): string | undefined {
+function findReference(value: string, earlier: ReadonlySet<string>): string | undefined {
   for (const [, braced, bare] of value.matchAll(/\$(?:\{(\w+)(?:\}|:?[-+?])|(\w+))/g)) {
     const name = braced ?? bare
-    if (earlier.some(([other]) => other === name)) return name
+    if (name !== undefined && earlier.has(name)) return name
     if (braced !== undefined) return /^[A-Z][A-Z\d_]*$/.test(braced) ? braced : 'a variable'
   }
   return undefined

@@ -33,6 +33,7 @@ import type { WireDiscard } from '../../wire/services.ts'
 import type { Identity } from '../auth.ts'
 import { deployIdOf } from '../deploy/deploy-id.ts'
 import { overlapWarnings } from '../deploy/overlaps.ts'
+import { yieldIfLarge } from '../large-changes.ts'
 import { RequestRollouts } from '../request-rollouts.ts'
 import type { Auditor } from './auditor.ts'
 import { withWholeHosts } from './host-reach.ts'
@@ -254,8 +255,11 @@ export class AdminRequest {
     const { state, rules } = this.#deps
     const ageMs = this.deployAgeMs()
     const given = rules.complete(asked, this.#permitted(asked))
+    await yieldIfLarge(stepsIn(given))
     const transitions = this.#permitted(given)
+    await yieldIfLarge(stepsIn(given))
     const [notices, added] = await rules.review(transitions, this)
+    await yieldIfLarge(stepsIn(given))
     const restarts = this.#checkRestarts(transitions)
     // A notice is left out if the later steps remove its cause.
     const all = { type: 'batch', commands: [...stepsIn(given), ...later] } as Command

@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import { fileSecretPrefix } from '../../model/images/mounted-files.ts'
 import { deployedSecretsOf } from '../../model/settings/settings.ts'
-import { ownerOfSecret, type SecretScope } from '../../store/state/kinds/secrets.ts'
+import { ownerOfSecret, type SecretScope, secretsMax } from '../../store/state/kinds/secrets.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { type AdminDeps, fnStampFrom, requireApp, requireFn } from '../admin.ts'
 import type { Encrypter } from '../deploy/registries.ts'
@@ -33,6 +33,7 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): R
     { set = {}, unset = [] }: SecretsInput,
     pendingName?: string,
   ) => {
+    checkSecretCount(set)
     const sealed = Object.entries(set).map(([name, value]) => {
       checkSecret(name, value, deployedSecretsOf(state.fn(scope.fnId)).includes(name))
       return [name, secrets.seal(value, ownerOfSecret(scope, name))]
@@ -76,6 +77,11 @@ export function secretsApi(deps: AdminDeps & { readonly secrets: Encrypter }): R
 
 function invalid(message: string): FndError {
   return new FndError('invalid-field', { field: 'set', message })
+}
+
+/** The state machine checks the total, but only after all values have been encrypted. */
+export function checkSecretCount(values: object): void {
+  if (Object.keys(values).length > secretsMax) throw new FndError('secrets-too-many')
 }
 
 /** Images take names such as `discovery.type` from a deploy. Typed, that may be a pasted value. */

@@ -11,6 +11,7 @@ import { publicBase, type WithAdminRequest } from '../admin.ts'
 import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
 import { changeRedis, type RedisDeps } from '../functions/redis.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
+import { yieldIfLarge } from '../large-changes.ts'
 import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
 import { appToWire, fnToWire, triggerToWire } from '../objects/json.ts'
 import { markRequest, noteCompletion } from '../releases/marks.ts'
@@ -60,6 +61,7 @@ export async function commitProject(
   const down = await findDownMembers(deps, input.name)
   const sinceMs = performance.now()
   const plan = await proposePlan(deps, () => new Plan(deps, input, { servesHttp, ids, trials }))
+  await yieldIfLarge(plan.fns)
   await deps.wantedFiles.waitForStep(deps.adminRequest, plan.fns)
   await addNewSubfolders(deps, plan.fns)
   if (plan.redis && plan.redis !== 'enable') await changeRedis(deps, plan.redis, plan.app.id)
@@ -88,6 +90,7 @@ export async function commitProject(
   deps.adminRequest.rollouts.includeInCheck(
     [...plan.fns, ...otherMembersOf(deps, plan)].map(({ id }) => id),
   )
+  await yieldIfLarge(stored)
   const functions = (error ? [] : stored).map(({ id, name, version }) => {
     const trial = trials.get(name)
     const fn = requireStored(deps, id)
@@ -118,6 +121,7 @@ async function proposePlan(deps: Deps, makePlan: () => Plan): Promise<Plan> {
   let before = ''
   for (let tries = 1; ; tries++) {
     const plan = makePlan()
+    await yieldIfLarge(plan.fns)
     if (plan.commands.length === 0) return plan
     const outcome = await deps.adminRequest.propose({ type: 'batch', commands: plan.commands })
     if (outcome.ok) return plan

@@ -22,6 +22,7 @@ import { needsEarlySnapshots, type SnapshotBeforeJobs } from '../deploy/snapshot
 import { errorResponseTo } from '../errors.ts'
 import { changeRedis, redisCommand } from '../functions/redis.ts'
 import type { RouteHandlers } from '../handlers.ts'
+import { yieldIfLarge } from '../large-changes.ts'
 import { fetchBundles } from '../objects/environment.ts'
 import { jsonResponse } from '../objects/json.ts'
 import { markRequest, noteDeploy } from '../releases/marks.ts'
@@ -54,7 +55,9 @@ export function projectsApi(
       // The rules do not run in a dry run, which precedes a deploy of several requests. Checking
       // aliases here refuses such a deploy before its first step.
       checkAliases(draft.fns)
+      await yieldIfLarge(body.functions)
       const kept = pruneOnlyChanges(deps, draft)
+      await yieldIfLarge(body.functions)
       if (body.check_required) checkRequired(deps, draft)
       // A taken port or a missing Node must fail the deploy before its first step or trial start.
       if (body.check_required || !body.dry_run)
@@ -65,7 +68,9 @@ export function projectsApi(
         announceRestarts(deps, draft)
         return jsonResponse({ changes: [...draft.changes, ...kept], functions: [] })
       }
+      await yieldIfLarge(body.functions)
       checkPlan(deps, draft)
+      await yieldIfLarge(body.functions)
       if (!body.is_partial) warnOfRequired(deps, draft)
       // The starts of many functions can take longer than the connection's idle timeout.
       holdConnection(request)
@@ -73,7 +78,9 @@ export function projectsApi(
       // first, so that nothing runs twice.
       if (deps.adminRequest.asksFirst)
         await deps.adminRequest.review({ type: 'batch', commands: draft.commands })
+      await yieldIfLarge(body.functions)
       announceRestarts(deps, draft)
+      await yieldIfLarge(body.functions)
       await shared.claimUploads(plannedMountsOf(deps.state, draft.app.id, body))
       if (draft.redis === 'enable') await enableRedis(deps, draft)
       if (body.service_names) await shared.announceNames(draft.app.id, body.service_names)
@@ -122,6 +129,7 @@ interface Draft {
 export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Draft> {
   checkClient(input, deps.adminRequest.parts.request)
   await deps.readBarrier.linearize()
+  checkChangeCount(countNewFns(deps, input))
   await fetchBundles(deps, input.functions)
   // An image with more memory than a function may have is taken for a service at once. Otherwise
   // the rules would refuse it before a trial start could detect its mode.
@@ -133,6 +141,7 @@ export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Draft>
   const findStored = (name: string) => findFn(deps, input.name, name)
   const completed = completeForOlderClient(deps, { ...input, functions }, findStored)
   const [whole, choices] = await withRuntimes(deps, completed, findStored)
+  await yieldIfLarge(functions)
   const draft = new Plan(deps, whole)
   checkOrder(deps, draft)
   markRequest(deps, input.name)
@@ -176,12 +185,24 @@ function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
     checkNames({ name, annotations: annotations ?? {} }, all)
 }
 
-export function checkPlan(deps: Deps, draft: Plan): void {
-  if (draft.commands.length > batchMax)
+/** Each new function is at least one change, which is known before any is planned. */
+function countNewFns({ state }: Deps, { name, functions }: ProjectInput): number {
+  if (functions.length <= batchMax) return 0
+  const [app] = state.apps({ name }, { after: '', limit: 1 })
+  const stored = app && state.fns({ appId: app.id }, { after: '', limit: functions.length })
+  return functions.length - (stored?.length ?? 0)
+}
+
+function checkChangeCount(count: number): void {
+  if (count > batchMax)
     throw invalid(
       'functions',
       `a deploy can make at most ${batchMax} changes; deploy fewer functions at a time`,
     )
+}
+
+export function checkPlan(deps: Deps, draft: Plan): void {
+  checkChangeCount(draft.commands.length)
   deps.adminRequest.check({ type: 'batch', commands: draft.commands })
   checkRequired(deps, draft)
 }

@@ -14,7 +14,7 @@ import {
 } from '../../store/state/kinds/secrets.ts'
 import type { ProjectFn } from '../../wire/deploys.ts'
 import type { AdminDeps } from '../admin.ts'
-import { checkSecret } from '../functions/secrets.ts'
+import { checkSecret, checkSecretCount } from '../functions/secrets.ts'
 
 export interface SecretsDeps extends Pick<AdminDeps, 'state' | 'clock'> {
   readonly secrets: Pick<SecretBox, 'seal' | 'open'>
@@ -42,6 +42,7 @@ export function planSecrets(
   old: Fn | undefined,
 ): SecretsPlan | undefined {
   if (values === undefined) return undefined
+  checkSecretCount(values)
   const scope = { appId: fn.appId, fnId: fn.id }
   const atMs = clock.nowMs()
   const rows = new Map(state.secrets(scope).map(row => [row.name, row]))

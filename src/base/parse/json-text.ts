@@ -5,6 +5,8 @@
  * it.
  */
 
+import { FndError } from '../errors.ts'
+
 /** JSON source text access, which the standard library's types do not declare yet. */
 interface ExactJson {
   parse(
@@ -19,28 +21,50 @@ const exact = JSON as unknown as ExactJson
 
 /** Deeper values are rejected, because recursing over them would overflow the stack. */
 const depthMax = 500
+/** The exact parser takes about a microsecond for each value, during which no app is served. */
+const exactValuesMax = 150_000
 
-/** Index after the first value when it is an object, or undefined when there is none. */
-function objectEnd(text: string, start: number): number | undefined {
-  let depth = 0
-  let isInString = false
+/** A number whose digits a double may not keep, at its first character. */
+const inexactNumber = /-0|-?(?:\d{16}|\d+[.eE])/y
+const surrogateEscape = /\\u[dD][89a-fA-F]/y
+
+interface Outline {
+  /** The index after the object. */
+  readonly end: number
+  readonly commas: number
+  /** Whether `revive` would certainly change nothing. */
+  readonly isPlain: boolean
+}
+
+/** Undefined if the object at `start` does not end. Throws `FndError` if it is too deep. */
+function outlineOf(text: string, start: number): Outline | undefined {
+  const matchesAt = (pattern: RegExp, at: number): boolean => {
+    pattern.lastIndex = at
+    return pattern.test(text)
+  }
+  let [depth, commas, isInString, isInNumber, isPlain] = [0, 0, false, false, text.isWellFormed()]
   for (let at = start; at < text.length; at++) {
-    const code = text.charCodeAt(at)
+    const char = text[at] ?? ''
     if (isInString) {
-      if (code === 0x5c /* \ */) at++
-      else if (code === 0x22 /* " */) isInString = false
+      if (char === '"') isInString = false
+      else if (char === '\\' && matchesAt(surrogateEscape, at++)) isPlain = false
       continue
     }
-    if (code === 0x22) isInString = true
-    else if (code === 0x7b /* { */ || code === 0x5b /* [ */) {
-      depth++
-      if (depth > depthMax) return undefined
-    } else if (code === 0x7d /* } */ || code === 0x5d /* ] */) {
-      depth--
-      if (depth === 0) return at + 1
-    }
+    const isNumeric = char === '-' || (char >= '0' && char <= '9')
+    if (isNumeric && !isInNumber) isPlain &&= !matchesAt(inexactNumber, at)
+    isInNumber = isNumeric
+    if (char === '"') isInString = true
+    else if (char === ',') commas++
+    else if (char === '{' || char === '[') {
+      if (++depth > depthMax) throw tooComplex(`it is nested more than ${depthMax} levels deep`)
+    } else if ((char === '}' || char === ']') && --depth === 0)
+      return { end: at + 1, commas, isPlain }
   }
   return undefined
+}
+
+function tooComplex(reason: string): FndError {
+  return new FndError('invalid-json', { message: `Invalid JSON: ${reason}` })
 }
 
 function revive(_key: string, value: unknown, context: { readonly source?: string }): unknown {
@@ -53,43 +77,22 @@ function revive(_key: string, value: unknown, context: { readonly source?: strin
   return value
 }
 
-/** Whether `revive` would leave the value unchanged, and it is within the depth limit. */
-function isPlain(value: unknown, depthLeft: number): boolean {
-  if (typeof value === 'string') return value.isWellFormed()
-  if (typeof value !== 'object' || value === null) return typeof value !== 'number'
-  if (depthLeft === 0) return false
-  const fields = value as Readonly<Record<string, unknown>>
-  for (const key in fields) if (!isPlain(fields[key], depthLeft - 1)) return false
-  return true
-}
-
 /**
- * The fast path: the exact parser is several times slower. Returns undefined unless the text is a
- * single value for which both parsers certainly give the same result.
+ * The first JSON object of the text; `null` counts as `{}`, as in Go. Undefined when invalid.
+ * Throws `FndError` beyond a limit, which is checked before the text is parsed.
  */
-function parsePlain(text: string): Record<string, unknown> | undefined {
-  try {
-    const value: unknown = JSON.parse(text)
-    return isPlain(value, depthMax) ? (value as Record<string, unknown>) : undefined
-  } catch (error) {
-    // The text is too deep or is not a single value. The exact parser decides.
-    if (error instanceof SyntaxError || error instanceof RangeError) return undefined
-    throw error
-  }
-}
-
-/** The first JSON object of the text; `null` counts as `{}`, as in Go. Undefined when invalid. */
 export function parseFirstObject(text: string): Record<string, unknown> | undefined {
   const start = text.search(/[^ \t\r\n]/)
   if (start === -1) return undefined
   if (text[start] !== '{')
     return /^null(?![\w.+-])/.test(text.slice(start, start + 5)) ? {} : undefined
-  const plain = parsePlain(text)
-  if (plain !== undefined) return plain
-  const end = objectEnd(text, start)
-  if (end === undefined) return undefined
+  const outline = outlineOf(text, start)
+  if (outline === undefined) return undefined
+  const { end, commas, isPlain } = outline
+  if (!isPlain && commas > exactValuesMax)
+    throw tooComplex(`it has more than ${exactValuesMax} values`)
   try {
-    return exact.parse(text.slice(start, end), revive) as Record<string, unknown>
+    return (isPlain ? JSON.parse : parseExact)(text.slice(start, end))
   } catch (error) {
     if (error instanceof SyntaxError) return undefined
     throw error

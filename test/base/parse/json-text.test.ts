@@ -63,7 +63,14 @@ describe(`JSON as Go reads it (FND_SEED=${seed})`, () => {
   test('500 levels are read, deeper ones refused', () => {
     const nested = (levels: number) => `${'{"a":'.repeat(levels)}null${'}'.repeat(levels)}`
     expect(JSON.stringify(parseFirstObject(nested(500)))).toBe(nested(500))
-    for (const levels of [501, 100_000]) expect(parseFirstObject(nested(levels))).toBeUndefined()
+    for (const levels of [501, 100_000])
+      expect(() => parseFirstObject(nested(levels))).toThrow('more than 500 levels deep')
+  })
+
+  test('very many values are refused only if their digits have to be kept', () => {
+    const list = (item: string) => `{"a":[${Array(200_000).fill(item)}]}`
+    expect(parseFirstObject(list('-12'))?.a).toHaveLength(200_000)
+    expect(() => parseFirstObject(list('1.0'))).toThrow('more than 150000 values')
   })
 
   test('__proto__ is a key like any other', () => {

@@ -72,7 +72,7 @@ const pendingUpdateShape = { ...updateShape, ...pendingFnShape }
 const pendingFnsMax = 100
 
 /** Per scope. Those of an app and a function together fit into the environment of a program. */
-const secretsMax = 500
+export const secretsMax = 500
 const earlierSecretsMax = 100
 const sealedLengthMax = 512 * 1024
 
