@@ -171,9 +171,11 @@ export class History {
    */
   settleDeploys(sinceMs = Infinity, isEnded = (id: string): boolean => !this.#holdsLock(id)): void {
     for (const one of openDeploysOf(this.#tx, this.#app.name)) {
-      if (!(one.holdsRollback || one.changed.length > 0) || !isEnded(one.id)) continue
+      if (!one.holdsRollback && one.changed.length === 0) continue
+      // A killed deploy leaves its lock behind, so having the lock is no reason to hold back.
       const holdsRollback = one.holdsRollback && one.atMs > sinceMs
-      putOpenDeploy(this.#tx, this.#app.name, { ...one, changed: [], holdsRollback })
+      const changed = isEnded(one.id) ? [] : one.changed
+      putOpenDeploy(this.#tx, this.#app.name, { ...one, changed, holdsRollback })
     }
   }
 

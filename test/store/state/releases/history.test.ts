@@ -6,7 +6,7 @@ import {
   assertWhole,
   type ReleaseContent,
 } from '../../../../src/model/releases/release.ts'
-import { earlierReleasesOf } from '../../../../src/model/releases/rollback.ts'
+import { earlierReleasesOf, findRecentFailure } from '../../../../src/model/releases/rollback.ts'
 import type { Command } from '../../../../src/store/state/commands.ts'
 import { StateDb } from '../../../../src/store/state/db.ts'
 import { queriesOf } from '../../../../src/store/state/kinds.ts'
@@ -152,6 +152,17 @@ test('a change by hand in the middle of a deploy is no state to go back to', () 
   expect(shop.state.releases(shop.app())).toHaveLength(3)
   shop.run({ type: 'deploy-attempt.succeed', appId: 'a', id: 'd' })
   expect(shop.earlier()[0]).toBe('2 api:1 web:1')
+})
+
+test('a killed deploy holds no rollback back once a change by hand has followed it', () => {
+  using shop = openShop(13)
+  shop.create('web')
+  shop.run({ type: 'deploy-lock.acquire', app: 'shop', id: 'd', holder: '', scope: 'deploy', atMs })
+  shop.run({ type: 'deploy-attempt.put', appId: 'a', id: 'd', atMs, author: 'ci' })
+  const findFailure = () => findRecentFailure(shop.state.openDeploys(shop.app()), atMs)?.deploy.id
+  expect(findFailure()).toBe('d')
+  shop.configure({ HOST: 'typo' })
+  expect(findFailure()).toBeUndefined()
 })
 
 test('the records of 0.9.0 are the same releases before and after the upgrade', () => {
