@@ -71,8 +71,14 @@ function settle(before: Model, outcome: Outcome): Outcome {
   model.fallback = fails ? (before.fallback ?? valuesOf(before, 'web')) : undefined
   model.stopped = model.stopped.filter(name => name in model.app.services)
   const started = runningNamesOf(model).filter(name => name !== 'web' || !fails)
-  const hasServed = started.includes('web') ? { hasServed: true as const } : {}
-  model.versions[web.version] = { ...model.versions[web.version], ...hasServed, service: web }
+  const version = { ...model.versions[web.version], service: web }
+  if (started.includes('web')) version.hasServed = true
+  // A service that goes forward can be rolled back to the last version that has served.
+  const from = before.app.services.web?.version ?? 0
+  const { hasServed, previous } = model.versions[from] ?? {}
+  const served = hasServed ? from : previous
+  if (web.version !== from && web.version > (served ?? 0)) version.previous = served
+  model.versions[web.version] = version
   const last = model.releases.at(-1)
   const serves = (name: string): boolean =>
     started.includes(name) && Bun.deepEquals(model.app.services[name], last?.app.services[name])
@@ -176,7 +182,7 @@ function saveOrRestore(model: Model, kind: string, number: number): Outcome[] {
   for (const key of ['app', 'web'] as const) model.secrets[key] &&= secrets[key]
   // The manual does not say which version of a service comes before a restored one.
   const web = serviceOf(model.app, 'web')
-  model.versions[web.version] = { service: web }
+  model.versions[web.version] = { ...model.versions[web.version], service: web, isRestored: true }
   save(model, { previous: undefined })
   return [{ model, codes: [0] }]
 }

@@ -42,11 +42,7 @@ export function store(model: Model, name: string, service: Service): void {
   const now = model.app.services[name]
   if (Bun.deepEquals(service, { ...now, version: service.version })) return
   model.app.services[name] = service
-  if (name !== 'web') return
-  const last = now && model.versions[now.version]
-  const previous = last?.hasServed ? now?.version : last?.previous
-  model.versions[service.version] = { service, previous }
-  model.canary = undefined
+  if (name === 'web') model.canary = undefined
 }
 
 export function deploy(model: Model, action: Deploy): Outcome[] {
@@ -101,7 +97,7 @@ function runStages(model: Model, { source, flaw, flag, interrupt, number }: Depl
   const web = { ...plain, release: source.web, config, isBroken: source.failsAt === 'start' }
   app.host = source.host
   if (flag === '--traffic=50%') {
-    versions[number] = { service: web, previous: serviceOf(app, 'web').version }
+    versions[number] = { service: web }
     model.canary = web
     return { isDone: true, hasJob }
   }
@@ -176,7 +172,8 @@ export function rollBackWeb(model: Model): Outcome[] {
   const web = serviceOf(app, 'web')
   if (model.hasFailed && Bun.deepEquals(web, releases.at(-1)?.app.services.web)) return hold(model)
   if (model.canary !== undefined) return switchWeb(model, web)
-  const target = versions[versions[web.version]?.previous ?? 0]?.service
+  const { previous = 0, isRestored } = versions[web.version] ?? {}
+  const target = isRestored ? undefined : versions[previous]?.service
   const newer = Object.keys(versions).filter(one => Number(one) > (target?.version ?? 0))
   if (target === undefined || failsToStart(target) || newer.length >= keptCount) return []
   return switchWeb(model, target)

@@ -11,6 +11,13 @@ export interface Service {
   isBroken: boolean
 }
 
+interface Version {
+  service: Service
+  previous?: number | undefined
+  hasServed?: boolean
+  isRestored?: boolean
+}
+
 /** All that a release holds. The job of a Compose stack is a service that never keeps running. */
 export interface App {
   services: Record<string, Service>
@@ -51,7 +58,7 @@ export interface Model extends Setup, Contents {
   /** A deploy has failed since the last release or rollback. */
   hasFailed?: boolean
   /** The versions of `web`, for its own rollback. */
-  versions: Record<number, { service: Service; previous?: number | undefined; hasServed?: true }>
+  versions: Record<number, Version>
   canary?: Service | undefined
   /** What keeps serving after a failed rollout of `web`. */
   fallback?: Values | undefined
