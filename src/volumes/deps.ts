@@ -12,7 +12,7 @@ import type { VolumeServers } from './snapshots/plan.ts'
 export interface CaptureOptions
   extends Pick<
     CaptureRequest,
-    'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin' | 'isFrequent'
+    'limitBytes' | 'compacts' | 'marginBytes' | 'watchedFilesMin' | 'isFrequent' | 'mergesTiny'
   > {
   /** Whether anything may be writing. If not, the length of the pause does not matter. */
   readonly hasWriters?: boolean

@@ -46,13 +46,14 @@ beforeEach(() => {
 })
 afterEach(() => removeTree(base))
 
-function snapshot(meanwhile?: () => void, dir = 'home'): Captured {
+function snapshot(meanwhile?: () => void, dir = 'home', mergesTiny = false): Captured {
   using capture = new Capture({
     dir: join(base, dir),
     packsDir: join(base, 'packs'),
     damaged: [],
     limitBytes: 0,
     compacts: true,
+    mergesTiny,
   })
   capture.copyAhead()
   meanwhile?.()
@@ -82,6 +83,18 @@ function writeAt(path: string, offset: number, data: Uint8Array): void {
 
 /** A file that has just changed is read again in any case. */
 const letTimesAge = () => Bun.sleep(150)
+
+test('a snapshot for a backup merges the tiny packs, once', () => {
+  for (let count = 0; count < 20; count++) {
+    writeFileSync(at(`upload${count}`), randomBytes(1000))
+    snapshot()
+  }
+  const merged = snapshot(undefined, 'home', true)
+  expect(Object.keys(merged.packs)).toHaveLength(2)
+  expect(snapshot(undefined, 'home', true).root).toBe(merged.root)
+  copy(merged)
+  expect(contentOf(at('', 'copy'))).toEqual(contentOf(at('')))
+})
 
 test('a copy follows random changes, also those made during a snapshot', () => {
   const random = randomFrom(1)

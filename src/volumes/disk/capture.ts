@@ -31,6 +31,8 @@ export interface CaptureRequest {
   readonly limitBytes: number
   /** Whether there is time to replace wasteful packs. */
   readonly compacts: boolean
+  /** Whether to merge tiny packs, for each of which a backup would send a request. */
+  readonly mergesTiny?: boolean
   /** The spare disk space to leave. */
   readonly marginBytes?: number
   /** Volumes with at least this many files are watched for changes. If undefined, none is. */
@@ -234,6 +236,7 @@ export class Capture implements Disposable {
   #retirePacks(): void {
     const { damaged, isFrequent, compacts } = this.#request
     this.#packs.retireLost(damaged)
+    if (this.#request.mergesTiny) this.#packs.mergeTiny(this.#writer)
     if (isFrequent) this.#packs.moveWasteful(this.#writer)
     else if (compacts) this.#packs.retireWasteful()
   }

@@ -11,6 +11,8 @@ import { type PackWriter, packBytesMax } from './pack-writer.ts'
 import { Handle, readFully } from './walk.ts'
 
 const smallPacksMax = 64
+const tinyPackBytes = 2 ** 20
+const tinyPacksMax = 4
 const wastedBytesMin = 2 ** 20
 const isRetired = 'IN (SELECT value FROM json_each(?))'
 
@@ -54,8 +56,21 @@ export class PackUsage {
    * nothing to the pause, and also serves files that the snapshot keeps but the volume has lost.
    */
   moveWasteful(writer: PackWriter): void {
+    this.#move(this.#wasteful(), writer)
+  }
+
+  /** Like `moveWasteful`, for the many tiny packs that frequent snapshots leave. */
+  mergeTiny(writer: PackWriter): void {
+    const sql = 'SELECT id, hash, used FROM packs WHERE bytes < ? ORDER BY used'
+    const tiny = this.#catalog
+      .rows<WastefulPack>(sql, tinyPackBytes)
+      .filter(([id]) => !this.retired.has(id))
+    if (tiny.length > tinyPacksMax) this.#move(tiny, writer)
+  }
+
+  #move(candidates: readonly WastefulPack[], writer: PackWriter): void {
     let bytes = 0
-    const packs = this.#wasteful().filter(([, , usedBytes]) => {
+    const packs = candidates.filter(([, , usedBytes]) => {
       bytes += usedBytes
       return bytes <= packBytesMax
     })

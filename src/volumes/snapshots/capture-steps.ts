@@ -18,7 +18,8 @@ export async function captureInPlace(
 ): Promise<Captured> {
   const { thread, request, watches, needsPause, frozen } = job
   return withCapture(job, async () => {
-    const kept = request.isFrequent ? watches.take(request.dir) : undefined
+    const isWatching = request.isFrequent && request.watchedFilesMin !== undefined
+    const kept = isWatching ? watches.take(request.dir) : undefined
     if (kept !== undefined) await thread.call('resumeWatch', kept)
     if (await needsPause(await thread.call('copyAhead')))
       await frozen(async () => onPaused(await thread.call('copyRest')))

@@ -20,7 +20,7 @@ import {
   type VolumeSnapshot,
 } from '../../model/volumes/volume.ts'
 import { isIdle } from '../decide.ts'
-import type { VolumeDeps } from '../deps.ts'
+import type { CaptureOptions, VolumeDeps } from '../deps.ts'
 import type { VolumeGate } from '../gate.ts'
 import { totalBytes } from '../messages/texts.ts'
 import type { VolumeView } from '../view.ts'
@@ -281,16 +281,17 @@ export class Snapshotter {
       group?.needsPause(name, hasChanges) ?? hasChanges
     // Whatever still runs may write after the capture, and so needs another snapshot.
     gate.wasUsed = gate.hasWriters
+    const wasUnchanged = this.#isUnchanged
     this.#isCapturing = true
     this.neededIntervalMs = undefined
     const hadFailed = this.failure !== undefined
     try {
       const { limitBytes } = users.settingsOf(name)
       await users.settleStrays?.(name, gate)
-      // Watching slows the scan, and without a writer there is no pause to shorten.
-      const watching = gate.hasWriters ? { watchedFilesMin, hasWriters: true } : {}
-      const request = { needsPause, frozen, limitBytes, compacts, isFrequent, ...watching }
-      const captured = await disk.capture(volume, request)
+      const watching = this.#watchingOptions(isFrequent && wasUnchanged)
+      const mergesTiny = reason === routine && !isFrequent && this.followsWrites
+      const request = { needsPause, frozen, limitBytes, compacts, isFrequent, mergesTiny }
+      const captured = await disk.capture(volume, { ...request, ...watching })
       await group?.untilClientsRecorded(name)
       const taken = { ...captured, ...timing, reason, ...(isFrequent && { isFrequent }) }
       const snapshot = await this.#record(taken, limitBytes)
@@ -316,6 +317,12 @@ export class Snapshotter {
       // slowness and fall behind the rest of its app.
       this.#planNext(Math.max(0, timing.pauseMs - othersMs), bytes, hadFailed)
     }
+  }
+
+  /** Watching slows the scan, and without a writer or a change there is no pause to shorten. */
+  #watchingOptions(isMereCheck: boolean): Pick<CaptureOptions, 'hasWriters' | 'watchedFilesMin'> {
+    if (!this.#deps.gate.hasWriters) return {}
+    return { hasWriters: true, ...(!isMereCheck && { watchedFilesMin }) }
   }
 
   #setPace(
