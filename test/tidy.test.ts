@@ -76,6 +76,7 @@ const consoleHelpers = [
   'src/model/deploys/version-changes.ts',
   'src/offsite/remarks.ts',
   'src/volumes/messages/sharing-texts.ts',
+  'src/volumes/messages/snapshot-list.ts',
   'src/model/services/state.ts',
   'src/wire/client.ts',
 ]

@@ -122,8 +122,9 @@ export class VolumeGate {
     this.#mounts.set(writer, [...ofPaths, ...(volume?.mounts ?? [])])
     const { writers } = this.#admissionOf(user)
     this.wasUsed = true
+    // An adopted container is added again before each snapshot.
+    if (!writers.has(writer)) void writer.released.then(() => writers.delete(writer))
     writers.set(writer, graceMs)
-    void writer.released.then(() => writers.delete(writer))
   }
 
   /** Resolves when all the user's writers have stopped. `drain` lets instances finish first. */
@@ -165,13 +166,16 @@ export class VolumeGate {
    * Freezes all writers, or those with a mount that `matches`, until the result is disposed of. The
    * caller holds the gate's lock, as a start does. Calls can be nested.
    */
-  async freezeWriters(matches?: (mount: MountedDir) => boolean): Promise<AsyncDisposable> {
+  async freezeWriters(
+    matches?: (mount: MountedDir) => boolean,
+    isFrequent = false,
+  ): Promise<AsyncDisposable> {
     assert(this.#lock.isBusy, 'writers are frozen only while none can start')
     await using thaws = new AsyncDisposableStack()
     for (const writer of this.#writers()) {
       if (this.#frozen.has(writer) || (matches && !this.#mounts.get(writer)?.some(matches)))
         continue
-      thaws.use(await writer.freeze())
+      thaws.use(await writer.freeze(isFrequent))
       this.#frozen.add(writer)
       thaws.defer(() => void this.#frozen.delete(writer))
     }

@@ -1,6 +1,5 @@
 import { pathsText, usersOf } from '../../volumes/messages/sharing-texts.ts'
 import { withoutMostFrequent } from '../../volumes/messages/snapshot-list.ts'
-import { atRiskText } from '../../volumes/messages/texts.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
 import { bytes, duration } from '../lib/format.ts'
 import { appOf } from '../lib/route.ts'
@@ -58,7 +57,12 @@ export function Volumes({ app, fn }: { app?: string; fn?: string }) {
               { title: 'Node', cell: one => nodeName(one.node) },
               { title: 'Size', cell: one => <Size of={one} /> },
               { title: 'Last snapshot', cell: one => <Time at={one.last_snapshot?.created_at} /> },
-              { title: 'At risk', kind: 'number', cell: atRiskText },
+              {
+                title: 'At risk',
+                kind: 'number',
+                cell: ({ seconds_at_risk: seconds }) =>
+                  typeof seconds === 'number' ? `${Math.ceil(seconds)} s` : '-',
+              },
             ]}
             empty={
               <Empty title="No volumes">

@@ -22,7 +22,7 @@ export interface VolumeWriter {
   stopReason?: string | undefined
   stop(graceMs: number): Promise<void>
   /** Resolves when the writer is paused. Disposing of the result resumes it. */
-  freeze(): Promise<AsyncDisposable>
+  freeze(isFrequent?: boolean): Promise<AsyncDisposable>
 }
 
 export interface VolumeDir {

@@ -20,7 +20,8 @@ DELETE FROM volume_packs;
 INSERT OR IGNORE INTO volume_packs
   SELECT key, volume_id FROM volume_snapshots, json_each(record, '$.packs');
 INSERT OR IGNORE INTO volume_packs SELECT pack.key, volume_id
-  FROM volume_snapshots, json_each(record, '$.earlier') one, json_each(one.value, '$.ownPacks') pack;
+  FROM volume_snapshots, json_each(record, '$.earlier') one,
+    json_each(one.value, '$.ownPacks') pack;
 UPDATE volumes SET record = json_patch(json_remove(record, '$.last'), json_object(
   -- The directory of an earlier epoch may now be the only copy of its files.
   'savedEpochs', json_array(),

@@ -5,7 +5,7 @@ import type { WireVolumeSnapshot } from '../../wire/volumes.ts'
 const periodMs = 10 * 60_000
 const latestCount = 5
 
-/** Of the frequent snapshots, keeps the latest few and the last of every ten minutes. */
+/** Leaves out frequent snapshots, except the latest few and the last of every ten minutes. */
 export function withoutMostFrequent(all: readonly WireVolumeSnapshot[]): WireVolumeSnapshot[] {
   const periodOf = ({ created_at }: WireVolumeSnapshot): number =>
     Math.floor(Date.parse(created_at) / periodMs)

@@ -1,6 +1,6 @@
 /** How messages describe a volume. Pure. */
 import type { Volume, VolumeSnapshot } from '../../model/volumes/volume.ts'
-import type { WireVolume, WireVolumeSnapshot } from '../../wire/volumes.ts'
+import type { WireVolumeSnapshot } from '../../wire/volumes.ts'
 
 export function ageText(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1000))
@@ -22,10 +22,6 @@ export function lastSnapshotText({ last }: Volume, nowMs: number): string {
 
 export function takenText(taken: WireVolumeSnapshot | null, nowMs: number): string {
   return taken === null ? 'none' : `${ageText(nowMs - Date.parse(taken.created_at))} ago`
-}
-
-export function atRiskText({ seconds_at_risk: seconds }: WireVolume): string {
-  return typeof seconds === 'number' ? ageText(1000 * Math.ceil(seconds)) : '-'
 }
 
 export function totalBytes(sizes: Readonly<Record<string, number>> = {}): number {

@@ -3,7 +3,7 @@
  *
  * Every volume has an interval: a minute, or its `snapshot_every`. If its snapshots follow the
  * writes, it is also due at its `Pace`, except while the kernel reports that no file has changed.
- * The interval then only serves to find writes through memory maps, which the kernel does not report.
+ * The interval then only serves to find writes through memory maps, which cause no event.
  */
 
 import { ignoreOperational } from '../../base/errors.ts'
@@ -268,7 +268,7 @@ export class Snapshotter {
         instantMs = this.#now()
         const { hasWriters } = gate
         try {
-          await using _ = await gate.freezeWriters()
+          await using _ = await gate.freezeWriters(undefined, isFrequent)
           const frozenMs = this.#now()
           timing.atMs = (await group?.untilAllFrozen(name)) ?? cluster.clock.nowMs()
           othersMs = this.#now() - frozenMs

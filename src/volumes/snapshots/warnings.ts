@@ -45,11 +45,12 @@ export function snapshotWarnings(home: Home, volume: Volume): Warning[] {
     return [{ code: 'volume-snapshot-failed', message, subject: name, hint }]
   }
   if (!home.snapshots.isOverdue || home.problem) return []
-  const atRisk = `the writes of up to ${ageText(home.snapshots.atRiskMs)} are at risk`
+  const { atRiskMs, restMs } = home.snapshots
+  const atRisk = `the writes of up to ${ageText(atRiskMs)} are at risk`
   const message = `a snapshot of the volume ${name} is overdue, so ${atRisk}; ${age}`
   const hint =
-    home.snapshots.restMs > 0
-      ? `the last one froze the app for long, so the next waits ${ageText(home.snapshots.restMs)} more; ` +
+    restMs > 0
+      ? `the last one froze the app for long, so the next waits ${ageText(restMs)} more; ` +
         `to take one now, run: fnd volumes snapshot ${shellWord(name)}`
       : 'wait for a slow restart or a large copy to end, or check the disks and network'
   return [{ code: 'volume-snapshot-overdue', message, subject: name, hint }]

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, beforeEach, expect, setDefaultTimeout, test } from 'bun:test'
 import { text } from 'node:stream/consumers'
 import { announceUpgrade } from '../../../src/config/upgrade.ts'
+import { CgroupFreezer } from '../../../src/exec/docker/container/cgroup-freezer.ts'
 import { openFilesHardMax } from '../../../src/exec/host/host.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
@@ -147,6 +148,16 @@ test('a container that was frozen for a snapshot goes on, and is frozen for the 
     filters,
   })
   expect(await text(events)).toContain(db.id)
+})
+
+test('a container whose cgroup was frozen for a frequent snapshot goes on', async () => {
+  const { Id: id, State } = await (await database()).inspect()
+  const cgroup = new CgroupFreezer({ id, pid: State.Pid } as never)
+  await expectAllAdoptedAfter(async () => {
+    await fnd.stop('SIGKILL')
+    expect(await cgroup.freeze()).toBe(true)
+  })
+  expect(cgroup.isThawed).toBe(true)
 })
 
 test('an adopted container stops in order, and its successor has its host name', async () => {

@@ -27,7 +27,7 @@ test('the interval follows the pause, the duration and the bytes of a snapshot',
   expect(intervalAfterMs({ ...cost, copiedBytes: 500 })).toBe(30_000)
 })
 
-test('snapshots follow the writes only in an upgraded cluster, and without an interval', async () => {
+test('only an upgraded cluster follows the writes, and not with an interval', async () => {
   using app = await start({ db: 1 })
   expect((await recordsIn(app, 30)).length).toBeGreaterThanOrEqual(15)
   expect(app.homeOf('db').volume?.last?.isFrequent).toBe(true)
@@ -56,7 +56,7 @@ test('a volume that does not change is left alone until its next write', async (
   expect(await recordsIn(app, 2)).toEqual(['db'])
 })
 
-test('a volume that cannot be watched is checked less often, but still gets its snapshots', async () => {
+test('a volume that cannot be watched is checked less often, but gets its snapshots', async () => {
   using app = await start({ db: 1 })
   app.disks.db = { changedMs: Date.now(), isUnwatched: true, checkMs: 250 }
   await pass(300)

@@ -2,7 +2,7 @@ import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../../base/cli-error.ts'
 import { pathsText } from '../../../volumes/messages/sharing-texts.ts'
 import { withoutMostFrequent } from '../../../volumes/messages/snapshot-list.ts'
-import { atRiskText, sizeText, takenText } from '../../../volumes/messages/texts.ts'
+import { ageText, sizeText, takenText } from '../../../volumes/messages/texts.ts'
 import type { WireVolumeSnapshot } from '../../../wire/volumes.ts'
 import { confirmLoss, yesOption } from '../../confirm.ts'
 import { fnArgumentHelp } from '../../flags/options.ts'
@@ -193,7 +193,7 @@ async function list(session: Session): Promise<void> {
     `${one.node_name} (${one.node})`,
     sizeText(one.bytes) + (one.bytes_max === null ? '' : ` of ${sizeText(one.bytes_max)}`),
     takenText(one.last_snapshot, Date.now()),
-    atRiskText(one),
+    typeof one.seconds_at_risk === 'number' ? ageText(1000 * Math.ceil(one.seconds_at_risk)) : '-',
     one.problem === undefined ? one.state : `${one.state}: ${one.problem}`,
   ])
   const heading = ['NAME', 'PATH', 'NODE', 'SIZE', 'LAST SNAPSHOT', 'AT RISK', 'STATE']

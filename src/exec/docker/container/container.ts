@@ -149,7 +149,9 @@ export class Container {
   async attachToRunning(isPaused: boolean): Promise<void> {
     this.#hasStarted = true
     this.#freezer.isPaused = isPaused
-    if (isPaused) await this.fetchPid().then(() => this.resume())
+    await this.fetchPid()
+    if (isPaused) await this.resume()
+    else this.#freezer.thawLeftover()
     await this.streams.attach()
     // The stream of a container that has just exited would stay open.
     await this.#checkExit()
@@ -343,7 +345,9 @@ export class Container {
     return this.removed
   }
 
-  async freeze(): Promise<AsyncDisposable> {
+  async freeze(isFrequent = false): Promise<AsyncDisposable> {
+    const frozen = isFrequent ? await this.#freezer.freezeDirectly() : undefined
+    if (frozen !== undefined) return frozen
     const thaw = new AsyncDisposableStack()
     try {
       await this.pause()

@@ -11,7 +11,7 @@ import { isUnavailable } from '../daemon/failures.ts'
 import type { CgroupFreezer } from './cgroup-freezer.ts'
 
 export interface FreezerTarget {
-  readonly cgroup: Pick<CgroupFreezer, 'isThawed' | 'set'>
+  readonly cgroup: Pick<CgroupFreezer, 'isThawed' | 'set' | 'freeze'>
   readonly engine: Pick<Engine, 'deadlineMsOf'>
   /** Rejects with `FndError` or `DockerError`. */
   request(act: (handle: Handle) => Promise<unknown>, timeoutMs: number): Promise<unknown>
@@ -87,6 +87,36 @@ export class Freezer {
       else void this.#resumeAfter(pausing)
       throw cause
     }
+  }
+
+  /**
+   * Freezes the cgroup without the daemon, whose two requests take longer than a frequent snapshot.
+   * Resolves with undefined if that is impossible. Nothing starts in the container meanwhile.
+   */
+  freezeDirectly(): Promise<AsyncDisposable | undefined> {
+    const { cgroup } = this.#target
+    const frozen = Promise.withResolvers<AsyncDisposable | undefined>()
+    // A start that waits for a stalled daemon may hold the lock, and only `pause` gives up then.
+    if (this.lock.isBusy) return Promise.resolve(undefined)
+    const freezing = this.lock.run(async () => {
+      if (this.isPaused || !cgroup.isThawed || !(await cgroup.freeze())) return
+      this.#pausedSinceMs = performance.now()
+      await new Promise<void>(unlock => {
+        const thaw = async (): Promise<void> => {
+          cgroup.set('thawed')
+          this.#endPause()
+          unlock()
+        }
+        frozen.resolve({ [Symbol.asyncDispose]: thaw })
+      })
+    })
+    return Promise.race([frozen.promise, freezing.then(() => undefined)])
+  }
+
+  /** Ends a direct freeze that an earlier process of fnd has left, of which the daemon is unaware. */
+  thawLeftover(): void {
+    const { cgroup } = this.#target
+    if (!cgroup.isThawed) cgroup.set('thawed')
   }
 
   async resume(): Promise<void> {

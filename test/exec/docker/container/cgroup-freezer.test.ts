@@ -6,7 +6,7 @@ import { scratchDir } from '../../../files.ts'
 
 const dir = scratchDir()
 
-test('on cgroup v2, a container is frozen and thawed through cgroup.freeze', () => {
+test('on cgroup v2, a container is frozen and thawed through cgroup.freeze', async () => {
   const id = 'c'.repeat(64)
   const cgroup = join(dir, `docker-${id}.scope`)
   const control = join(cgroup, 'cgroup.freeze')
@@ -21,6 +21,12 @@ test('on cgroup v2, a container is frozen and thawed through cgroup.freeze', () 
   expect(stateNow()).toEqual(['0', true])
   expect([freezer.set('frozen'), ...stateNow()]).toEqual([true, '1', false])
   expect([freezer.set('thawed'), ...stateNow()]).toEqual([true, '0', true])
+  writeFileSync(join(cgroup, 'cgroup.events'), 'populated 1\nfrozen 0\n')
+  const freezing = freezer.freeze()
+  expect([Bun.peek.status(freezing), ...stateNow()]).toEqual(['pending', '1', false])
+  writeFileSync(join(cgroup, 'cgroup.events'), 'populated 1\nfrozen 1\n')
+  expect(await freezing).toBe(true)
+  freezer.set('thawed')
   // After the container's exit, its pid may belong to a process of another container.
   const former = new CgroupFreezer({ id: 'd'.repeat(64), pid } as never)
   expect([former.set('frozen'), ...stateNow()]).toEqual([false, '0', true])

@@ -4,7 +4,7 @@ import { Freezer } from '../../../../src/exec/docker/container/freezer.ts'
 test('a start that is queued behind a pause sees the container as paused', async () => {
   const response = Promise.withResolvers<void>()
   const target = {
-    cgroup: { isThawed: true, set: () => true },
+    cgroup: { isThawed: true, set: () => true, freeze: async () => false },
     engine: { deadlineMsOf: (ms: number) => ms },
     request: () => response.promise,
     isPausedNow: async () => true,
@@ -23,7 +23,7 @@ test('only a long pause counts against the result of a health command', async ()
   let nowMs = 0
   using _ = spyOn(performance, 'now').mockImplementation(() => nowMs)
   const target = {
-    cgroup: { isThawed: true, set: () => true },
+    cgroup: { isThawed: true, set: () => true, freeze: async () => false },
     engine: { deadlineMsOf: (ms: number) => ms },
     request: async () => undefined,
     isPausedNow: async () => true,

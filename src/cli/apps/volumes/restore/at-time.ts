@@ -29,7 +29,7 @@ export function parseRestoreTime(given: string, nowMs: number): number {
   )
 }
 
-/** Set if the text may have been meant in the local zone, which is this many minutes ahead of UTC. */
+/** Set if the text may be a local time. The local zone is `offsetMinutes` ahead of UTC. */
 export function zoneNoteOf(given: string, offsetMinutes: number): string | undefined {
   const text = given.trim()
   const hasNoOffset = /(^|[T ])\d?\d:\d\d(:\d\d)?(\.\d+)?$/i.test(text)
@@ -39,7 +39,7 @@ export function zoneNoteOf(given: string, offsetMinutes: number): string | undef
   return `note: ${text} is read as UTC; for your local time, pass --at ${shellWord(local)}`
 }
 
-/** Returns the last snapshot up to that time. `snapshots` is sorted by number. Throws `CliError`. */
+/** Returns the last snapshot up to that time. They are sorted by number. Throws `CliError`. */
 export function requireSnapshotAt(
   name: string,
   snapshots: readonly WireVolumeSnapshot[],
