@@ -22,6 +22,7 @@ export const coreFiles = [
   /^src\/ports\/primary-choice\.ts$/,
   /^src\/(processes\/(enter\/choose|pipefail)|exec\/docker\/enter\/members)\.ts$/,
   /^src\/webhook\/decide\.ts$/,
+  /^src\/model\/volumes\/snapshot-rows\.ts$/,
   /^src\/volumes\/(decide|snapshots\/retention)\.ts$/,
   /^src\/queue\/(dispatch|growth|pacing\/(start-rate|service-limit))\.ts$/,
 ]

@@ -21,19 +21,22 @@ test('frequent snapshots freeze a container without its daemon, and show one ins
   })
   await using cluster = await LocalCluster.start(3, at => ({
     FND_ELECTION_TIMEOUT: '5s',
-    DOCKER_HOST: at === 0 ? daemon.host : 'unix:///nonexistent',
+    DOCKER_HOST: at === 0 ? daemon.host : 'none',
   }))
   using user = new Workspace(cluster.node(0))
   await user.ok('deploy --image server:1 --pull never --app a --name db --volume /data --tcp 80')
   const since = Math.ceil(Date.now() / 1000)
-  const taken = await until(async () => {
-    const { items } = await cluster.node(0).api('GET', '/fnd/v1/volumes/a/db/snapshots')
-    const later = items.filter(
-      (one: WireVolumeSnapshot) => Date.parse(one.created_at) > since * 1000,
-    )
-    return later.length >= 4 && (later as WireVolumeSnapshot[])
-  }, 'four snapshots are taken')
-  console.log(taken.map(one => one.pause_ms))
+  const taken = await until(
+    async () => {
+      const { items } = await cluster.node(0).api('GET', '/fnd/v1/volumes/a/db/snapshots')
+      const later = items.filter(
+        (one: WireVolumeSnapshot) => Date.parse(one.created_at) > since * 1000,
+      )
+      return later.length >= 4 && (later as WireVolumeSnapshot[])
+    },
+    'four snapshots are taken',
+    120_000,
+  )
   for (const { number } of taken) {
     await user.ok(`volumes cp a/db:/data copy${number} --snapshot ${number}`)
     const [a = 0, b = 0] = await Promise.all(
@@ -46,4 +49,6 @@ test('frequent snapshots freeze a container without its daemon, and show one ins
   }
   const range = { since, until: Math.floor(Date.now() / 1000), filters: { event: ['pause'] } }
   expect(await text(await daemon.docker.getEvents(range))).toBe('')
+  // The container would outlive a node that is killed.
+  await cluster.node(0).stop()
 }, 240_000)

@@ -113,7 +113,7 @@ export class Freezer {
     return Promise.race([frozen.promise, freezing.then(() => undefined)])
   }
 
-  /** Ends a direct freeze that an earlier process of fnd has left, of which the daemon is unaware. */
+  /** Ends a direct freeze that an earlier process of fnd has left. The daemon is unaware. */
   thawLeftover(): void {
     const { cgroup } = this.#target
     if (!cgroup.isThawed) cgroup.set('thawed')
