@@ -3,6 +3,7 @@ import { expect, setDefaultTimeout, test } from 'bun:test'
 import { sharedFnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { Gate } from '../gated-service.ts'
+import { runOnTerminal } from '../terminal.ts'
 import { respondsWith, Workspace } from '../workspace.ts'
 
 setDefaultTimeout(120_000)
@@ -36,6 +37,24 @@ test('a rollback after a deploy that was killed in its build changes nothing', a
   for (const word of ['two', 'one']) {
     await work.ok('rollback killed')
     expect(await work.get('/t/killed/pay')).toBe(word)
+  }
+})
+
+test('on a terminal, the rollback after a failure without changes asks', async () => {
+  using work = new Workspace(fnd, { 'app.yaml': project('asked') })
+  for (const word of ['one', 'two']) {
+    work.write({ 'pay.js': respondsWith(word) })
+    await work.ok('deploy')
+  }
+  work.write({ 'pay.js': "import './missing.js'" })
+  await work.fails('deploy')
+  for (const [answer, code, word] of [
+    ['no', 2, 'two'],
+    ['rollback', 0, 'one'],
+  ] as const) {
+    const result = await runOnTerminal(fnd, work, 'rollback asked', answer)
+    expect(result.screen).toContain('would therefore undo the change before that deploy')
+    expect([result.code, await work.get('/t/asked/pay')]).toEqual([code, word])
   }
 })
 

@@ -206,13 +206,16 @@ export class History {
   #dropOldReleases(previous = -1): void {
     const tx = this.#tx
     const { appId, number } = this.draft
-    const sql = `DELETE FROM releases WHERE app_id = ?1 AND number <> ?2 AND (
-      kind <> 'deploy' AND number <= ?3 OR number < (SELECT number FROM releases
-        WHERE app_id = ?1 AND kind = 'deploy' ORDER BY number DESC LIMIT 1 OFFSET ?4))`
-    tx.run(sql, appId, previous, number - releasesKept, deploysKept - 1)
+    const ofDeploys = `SELECT number FROM releases WHERE app_id = ? AND kind = 'deploy'
+      ORDER BY number DESC LIMIT 1 OFFSET ?`
+    const firstDeploy = Number(tx.get(ofDeploys, appId, deploysKept - 1)?.number ?? 0)
+    const firstKept = Math.max(firstDeploy, number - releasesKept + 1)
+    const sql = `DELETE FROM releases WHERE app_id = ? AND number < ? AND number <> ?
+      AND (kind <> 'deploy' OR number < ?)`
+    tx.run(sql, appId, firstKept, previous, firstDeploy)
     const oldest = 'SELECT min(number) FROM releases WHERE app_id = ?1'
     tx.run(`DELETE FROM secret_changes WHERE app_id = ?1 AND number < (${oldest})`, appId)
-    for (const id of dropUnusedObjects(tx, appId)) {
+    for (const id of dropUnusedObjects(tx, appId, firstKept)) {
       const fn = findFn(tx, id)
       if (fn === undefined) dropUnusedSecrets(tx, id)
       else if (dropOldVersions(tx, fn)) this.changes.push({ kind: 'fn', id, row: fn })

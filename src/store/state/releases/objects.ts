@@ -181,11 +181,14 @@ export function readVersions(rows: Rows, appId: string): (release: number) => [s
       .map(row => [text(row, 'name'), number(row, 'version')])
 }
 
-/** Deletes the rows that no release has any more, and returns the IDs of their functions. */
-export function dropUnusedObjects(tx: Tx, appId: string): string[] {
-  const unused = `FROM release_objects WHERE app_id = ?1 AND until < ${open} AND NOT EXISTS
+/**
+ * Deletes the rows that no release has any more, and returns the IDs of their functions. Only
+ * releases before `firstKept` have been dropped.
+ */
+export function dropUnusedObjects(tx: Tx, appId: string, firstKept: number): string[] {
+  const unused = `FROM release_objects WHERE app_id = ?1 AND until <= ?2 AND NOT EXISTS
     (SELECT 1 FROM releases WHERE app_id = ?1 AND number >= since AND number < until)`
-  const rows = tx.all(`SELECT id, since, kind ${unused} ORDER BY id, since`, appId)
+  const rows = tx.all(`SELECT id, since, kind ${unused} ORDER BY id, since`, appId, firstKept)
   const sql = 'DELETE FROM release_objects WHERE id = ? AND since = ?'
   for (const row of rows) tx.run(sql, text(row, 'id'), number(row, 'since'))
   return [...new Set(rows.filter(row => row.kind === 'fn').map(row => text(row, 'id')))]

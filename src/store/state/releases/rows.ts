@@ -9,6 +9,7 @@ CREATE TABLE IF NOT EXISTS releases (
   app_id TEXT NOT NULL REFERENCES apps (id) ON DELETE CASCADE, number INTEGER NOT NULL,
   kind TEXT NOT NULL, release TEXT NOT NULL, PRIMARY KEY (app_id, number)
 ) STRICT, WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS releases_by_kind ON releases (app_id, kind, number);
 CREATE TABLE IF NOT EXISTS open_deploys (
   app TEXT NOT NULL, id TEXT NOT NULL, at_ms INTEGER NOT NULL, deploy TEXT NOT NULL,
   PRIMARY KEY (app, id)
