@@ -30,10 +30,20 @@ export class DiscardPrompt {
     for (const warning of fresh) this.#shown.add(warning)
   }
 
-  /** For a command of several requests, which should not be declined halfway. */
-  async confirmAhead(client: FndClient, fnIds: readonly string[]): Promise<void> {
+  /**
+   * For a command of several requests, which should not be declined halfway. With `isRestart`, the
+   * services keep their definitions and mounts.
+   */
+  async confirmAhead(
+    client: FndClient,
+    fnIds: readonly string[],
+    { isRestart = false } = {},
+  ): Promise<void> {
     if (!this.asks || fnIds.length === 0) return
-    const discards = await listDiscards(client, { fn_ids: fnIds.join() })
+    const discards = await listDiscards(client, {
+      fn_ids: fnIds.join(),
+      restart: String(isRestart),
+    })
     await this.confirm(discards.map(({ warning }) => warning))
   }
 

@@ -22,6 +22,8 @@ export interface FnSpec extends Separation {
    * upgrade is recognized by it.
    */
   readonly lastingKey?: string
+  /** Like `lastingKey`, but a restart leaves it unchanged. */
+  readonly definition?: string
   readonly fnId: string
   /** Set for instances of one version, whose load is counted apart from the function's. */
   readonly routeId?: string

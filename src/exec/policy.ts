@@ -107,6 +107,16 @@ export function mayRunTwice({ volume, service }: OverlapSubject): boolean {
   return volume === undefined && service?.updateOrder !== 'stop-first'
 }
 
+/** Whether a start from `next` takes the container of an instance of `old`, once that stops. */
+export function reusesContainerOf(next: ReuseSubject, old: ReuseSubject): boolean {
+  return next.service?.keepsContainer === true && next.definition === old.definition
+}
+
+interface ReuseSubject {
+  readonly definition?: string | undefined
+  readonly service?: { readonly keepsContainer?: boolean } | undefined
+}
+
 export function policyOf({ isService, holdsState }: PolicySubject, purpose: Purpose): Policy {
   const rows = isService ? table.service : table.function
   return (holdsState ? rows.stateful : rows.disposable)[purpose]

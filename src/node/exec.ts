@@ -62,6 +62,7 @@ import { sharePassedChecks } from '../uptime/passed-checks.ts'
 import type { LazyVolumes } from '../volumes/lazy-volumes.ts'
 import { openBuffers } from './buffers.ts'
 import type { ClusterNode } from './cluster/cluster.ts'
+import { keepPolicyOf, openSavedDatabases } from './left-files.ts'
 import type { NodeLifecycle } from './lifecycle.ts'
 import type { OwnUrls } from './own-url.ts'
 import type { RedisNode } from './redis.ts'
@@ -141,6 +142,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         log.warn({ detail }, 'spare runtimes cannot start; cold starts will take longer'),
     }),
   )
+  opening.use(openSavedDatabases(deps, driver.records))
   const specs = new Specs(cluster, config.docker.pauseAfterMs)
   const resumeLog: ResumeLog = async (label, instanceId, kept) => {
     const { fnId, process } = label
@@ -172,6 +174,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         const route = store.routes.fnById(fnId)
         return route && stopTimeoutMsOf(fnSettings(route.fn.annotations))
       },
+      keepPolicy: keepPolicyOf(cluster, specs, volumes),
       serverSettings: containerSettingsOf(config),
       records: driver.records,
       checkSyslog: url => syslog.check(url),
@@ -300,6 +303,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   store.bundles.onStored(() => invocations.codeArrived())
   store.routes.onChange(({ fnId, before, after }) => {
     updateRoute(fnId, after)
+    docker.driver.removeUnwanted()
     if (after === undefined && before !== undefined) {
       metrics.forgetFn(fnId)
       counter.forget(fnId)

@@ -13,6 +13,13 @@ export function replacesInstances({ before, after, steps }: FnChange): boolean {
   return instanceIdentityOf(before) !== instanceIdentityOf({ app: after.app, fn: after.wanted })
 }
 
+/** Whether instances start from another definition afterwards. A restart keeps it. */
+export function changesDefinition({ before, after, steps }: FnChange): boolean {
+  if (before === undefined || after === undefined) return true
+  if (steps.some(step => step.type !== 'fn.restart' && alwaysReplaces(step))) return true
+  return instanceIdentityOf(before) !== instanceIdentityOf({ app: after.app, fn: after.wanted })
+}
+
 function alwaysReplaces(step: Command): boolean {
   if (step.type === 'fn.restart') return !step.stopsFirst
   return /^(?:fn\.traffic|secrets\.|redis\.)/.test(step.type)

@@ -2,6 +2,7 @@
  * Holds back a start until the versions that it must not overlap with have exited. That also covers
  * the return of the old version after a failed rollout.
  */
+
 import { FndError } from '../base/errors.ts'
 import { contain, unitOfRoute } from '../base/faults.ts'
 import { joinOrRun } from '../base/serial.ts'
@@ -14,6 +15,7 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import { isolatedKey } from '../exec/instances/isolated.ts'
 import type { ExecParts } from '../exec/parts.ts'
+import { reusesContainerOf } from '../exec/policy.ts'
 import { stopsFirst, withoutRollout } from '../model/deploys/rollout.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
@@ -55,13 +57,16 @@ export class Predecessors {
     }
   }
 
-  async #mustWait({ fnId, key }: FnSpec, waitedMs: number): Promise<boolean> {
+  async #mustWait(spec: FnSpec, waitedMs: number): Promise<boolean> {
+    const { fnId, key } = spec
     const { store, readBarrier, peers } = this.#cluster
     const route = store.routes.fnById(fnId)
     if (route === undefined) return false
     if (!stopsFirst(route.fn)) {
       const { listening } = this.#exec().docker.driver
-      return this.#replacedOf(route).some(one => one.key !== key && listening.isPortless(one))
+      return this.#replacedOf(route).some(
+        one => one.key !== key && (listening.isPortless(one) || reusesContainerOf(spec, one)),
+      )
     }
     const { responses, missing } = await this.#gather({ fnId, index: readBarrier.appliedIndex })
     if (responses.some(({ value }) => value.running > 0)) return true

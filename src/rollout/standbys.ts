@@ -1,9 +1,11 @@
 /** A node's part in rollouts: it starts the new instances beside the old ones, and reports. */
+
 import { FndError } from '../base/errors.ts'
 import { contain, unitOfRoute } from '../base/faults.ts'
 import type { FnSpec } from '../exec/driver.ts'
 import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { VolumeAccess } from '../exec/parts.ts'
+import { reusesContainerOf } from '../exec/policy.ts'
 import type { Holding } from '../exec/pool/holding.ts'
 import {
   hasReplacedOn,
@@ -222,9 +224,10 @@ export class Standbys {
   }
 
   #mustStopFirst(route: FnRoute, spec: FnSpec, { ready, starting }: Holding): boolean {
-    const { nodeId, isPortless } = this.#deps
+    const { nodeId, isPortless, servingSpecOf } = this.#deps
     if (!spec.isService || hasReplacedOn(route, nodeId)) return false
     if (ready + starting + spec.instancesMin === 0) return false
+    if (reusesContainerOf(spec, servingSpecOf(route))) return true
     return stopsFirst(route.fn) || isPortless?.(route) === true
   }
 

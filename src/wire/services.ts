@@ -117,6 +117,7 @@ export const serviceRoutes = group({ tag: 'Functions', isReplicated: true, isCou
     query: t.Object({
       fn_ids: optional('Ids of functions, separated by commas. Default: all.'),
       own_node: optional('`true` considers only the processes on the node that responds.'),
+      restart: optional('With true, leaves out services that start the same container again'),
     }),
     response: json(() => t.Object({ items: t.Array(discardSchema()) }), 'The databases'),
   },

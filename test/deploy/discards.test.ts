@@ -1,5 +1,7 @@
 /** Every command that discards a database outside a volume names it, and needs consent. */
 import { expect, test } from 'bun:test'
+import { existsSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { runOnTerminal } from './terminal.ts'
@@ -73,6 +75,28 @@ test('with --yes, a command names the database and goes on', async () => {
       stderr: expect.stringMatching(/discards .* shop\.sqlite3/),
     })
   }
+}, 120_000)
+
+test('a database that goes with --yes or in a crash is saved, and fnd says where', async () => {
+  const server = project['web/server.js'].replace(
+    '(_, res) =>',
+    `(req, res) => req.method === 'DELETE' ? process.exit(1) :`,
+  )
+  using user = new Workspace(fnd, { ...project, 'web/server.js': server })
+  await user.ok('deploy web --app saved')
+  const root = join(fnd.dataDir, 'discarded/saved/web')
+  const isSaved = (content: string) =>
+    [...new Bun.Glob('*Z/shop.sqlite3').scanSync(root)].some(
+      path => readFileSync(join(root, path), 'utf8') === content,
+    )
+  const first = await user.get('/t/saved/web/')
+  expect((await user.run('restart saved/web --yes')).stderr).toContain(`seven days in ${root}`)
+  await until(() => existsSync(root) && isSaved(first))
+  const second = await user.get('/t/saved/web/')
+  await user.get('/t/saved/web/', { method: 'DELETE' })
+  await until(() => isSaved(second))
+  await until(async () => (await user.ok('logs saved/web')).includes(`seven days in ${root}/`))
+  expect((await user.run('status')).stdout).toContain(root)
 }, 120_000)
 
 test('scaling down names only the database of the type that shrinks', async () => {

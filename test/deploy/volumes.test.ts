@@ -159,7 +159,9 @@ test('a change names the files that it discards, and the volume that would keep 
   const { stderr } = await user.run('deploy . --app plain --name web')
   expect(stderr).toContain('data/own.db is deployed although git ignores it')
   expect(await user.get('/t/plain/web/')).toBe('[]')
-  expect((await user.run('restart plain/web')).stderr).toMatch(/as data\/app.db;.* --volume data\n/)
+  expect((await user.run('restart plain/web --yes')).stderr).toMatch(
+    /as data\/app.db .* --volume data\n/,
+  )
   expect(await user.get('/t/plain/web/')).toBe('[]')
   const isWarned = async () => (await user.ok('fns show plain/web')).includes('will not be kept')
   await until(isWarned, 'the next scan', 90_000)

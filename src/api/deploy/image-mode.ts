@@ -1,11 +1,16 @@
 /** Finds out whether an image follows Fn's contract or is a web service, by starting it as each. */
+
 import { FndError } from '../../base/errors.ts'
-import type { Trial, TryStart } from '../../exec/instances/trial.ts'
+import { postponedTrial, type Trial, type TryStart } from '../../exec/instances/trial.ts'
 import { servicePolicyOf } from '../../exec/specs/service-policy.ts'
 import { commandsSetting, ownCommandOnly, pidOneHintFor } from '../../model/images/service.ts'
 import { ownImageDomain } from '../../model/images/stored-image.ts'
 import type { FnInput } from '../../model/inputs.ts'
 import type { App, Fn } from '../../model/objects.ts'
+import {
+  imageVolumesSetting,
+  keepImageVolumesSetting,
+} from '../../model/volumes/volume-settings.ts'
 import type { Reads } from '../../store/state/state.ts'
 import { type EnvironmentDeps, withServiceDefaults } from '../objects/environment.ts'
 
@@ -41,9 +46,10 @@ export interface AsFunction {
 /** Rejects with `FndError` if the image should not be deployed. */
 export async function detectMode(
   deps: ModeDeps,
-  { app, fn, input }: UnknownImage,
+  { app, fn: given, input }: UnknownImage,
 ): Promise<ImageMode> {
   const { state, tryStart } = deps
+  const fn = withoutImageVolumes(given)
   // The image is tried as a function first, so that a working one never gets a service's rights.
   const asFunction = await tryStart(app, withUsualStartTime(withoutEffects(fn))).catch(
     keepOperational,
@@ -61,7 +67,9 @@ export async function detectMode(
     memoryMb: memory,
     annotations: { ...fn.annotations, [commandsSetting]: JSON.stringify(ownCommandOnly) },
   }
-  const asService = await tryStart(app, service).catch(keepOperational)
+  // The volume of its `VOLUME` is planned only once the image is known to be a service.
+  const postponed = imageVolumesSetting in given.annotations && postponedTrial
+  const asService = postponed || (await tryStart(app, service).catch(keepOperational))
   // Deploys of Fn's images have never depended on a start, for which secrets may be missing yet.
   const mustStart = isNew && fn.image.startsWith(`${ownImageDomain}/`)
   if (asService instanceof FndError) {
@@ -87,6 +95,13 @@ export async function detectMode(
 function withoutEffects(fn: Fn): Fn {
   if (servicePolicyOf(fn, 'trial').trial !== 'none') return fn
   return { ...fn, annotations: { ...fn.annotations, 'fnd.io/network': JSON.stringify('none') } }
+}
+
+/** A deploy sends these settings in case the image is a service. A function keeps no `VOLUME`. */
+export function withoutImageVolumes<Given extends Pick<FnInput, 'annotations'>>(fn: Given): Given {
+  const keys = [keepImageVolumesSetting, imageVolumesSetting]
+  const others = Object.entries(fn.annotations ?? {}).filter(([key]) => !keys.includes(key))
+  return { ...fn, annotations: Object.fromEntries(others) }
 }
 
 /** A service never opens Fn's socket, so this attempt would last for its whole start timeout. */

@@ -43,7 +43,7 @@ export function servicesApi(
     },
     'GET /fnd/v1/discards': async ({ query, request }) => {
       const node = query.own_node === 'true' ? nodeId : undefined
-      const ended = { fnIds: query.fn_ids?.split(','), node }
+      const ended = { fnIds: query.fn_ids?.split(','), node, isRestart: query.restart === 'true' }
       return jsonResponse({ items: await guard.adminRequestOf(request).discardsOf(ended) })
     },
     'POST /fnd/v1/fns/:fn_id/stop': ({ params, request }) => {

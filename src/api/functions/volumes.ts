@@ -25,7 +25,7 @@ type Deps = PlannedMoveDeps & Pick<AdminDeps, 'state'>
 const noContent = () => new Response(null, { status: 204 })
 
 export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
-  const { audited, interrupting } = wrappersOf(volumes, deps)
+  const { audited, interrupting, restarting } = wrappersOf(volumes, deps)
   return {
     'GET /fnd/v1/volumes': async ({ request }) => {
       const adminRequest = deps.guard.adminRequestOf(request)
@@ -42,7 +42,7 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
         return noContent()
       }),
     'DELETE /fnd/v1/volumes/:app/:fn': ({ request, params, query }) =>
-      (query.path === undefined ? audited : interrupting)(
+      (query.path === undefined ? audited : restarting)(
         { request, params },
         query.path ?? '',
         async (operations, name) => {
@@ -102,7 +102,7 @@ export function volumesApi(volumes: Volumes, deps: Deps): RouteHandlers {
 }
 
 function copyRoutes(volumes: Volumes, deps: Deps): RouteHandlers {
-  const { audited, interrupting } = wrappersOf(volumes, deps)
+  const { audited, interrupting, restarting } = wrappersOf(volumes, deps)
   return {
     'POST /fnd/v1/volumes/:app/:fn/replace': ({ request, params }) =>
       interrupting({ request, params }, '', async (operations, name) => {
@@ -133,7 +133,7 @@ function copyRoutes(volumes: Volumes, deps: Deps): RouteHandlers {
         return new Response(streamOf(tar), { headers: { 'content-type': 'application/x-tar' } })
       }),
     'PUT /fnd/v1/volumes/:app/:fn/files': ({ request, params, query: { path = '', owners } }) =>
-      interrupting({ request, params }, path, async (operations, name) => {
+      restarting({ request, params }, path, async (operations, name) => {
         const stored = await operations.pathOf(name, String(params.fn), path)
         const outcome = await operations.copyIn(
           name,
@@ -171,13 +171,18 @@ function wrappersOf(volumes: Volumes, { guard }: Deps) {
     }
   }
   /** For work during which everything that mounts the volume stops. */
-  const interrupting: typeof audited = async (named, summary, work) => {
-    const operations = await volumes.operations()
-    const name = await operations.nameOf(`${named.params.app}/${named.params.fn}`)
-    await guard.adminRequestOf(named.request).reviewEnding({ fnIds: operations.fnIdsOf(name) })
-    return audited(named, summary, work)
-  }
-  return { audited, interrupting }
+  const reviewed =
+    (isRestart: boolean): typeof audited =>
+    async (named, summary, work) => {
+      const operations = await volumes.operations()
+      const name = await operations.nameOf(`${named.params.app}/${named.params.fn}`)
+      await guard
+        .adminRequestOf(named.request)
+        .reviewEnding({ fnIds: operations.fnIdsOf(name), isRestart })
+      return audited(named, summary, work)
+    }
+  // Unlike a restore or a move, a change of files leaves the volume in the same directory.
+  return { audited, interrupting: reviewed(false), restarting: reviewed(true) }
 }
 
 function namesFrom(text = '{}'): DirsByName {

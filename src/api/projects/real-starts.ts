@@ -14,6 +14,7 @@ import { replicaGroupOf } from '../../model/services/replica-groups.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { lacksHttpPort } from '../../model/services/visitors.ts'
 import {
+  keepImageVolumesSetting,
   mountsVolume,
   usesNamedVolumes,
   volumeSettings,
@@ -166,7 +167,9 @@ async function turnIntoFunction(
   { fn: wanted, reason }: AsFunction,
   serviceReason: string,
 ): Promise<void> {
-  const ofService = [commandsSetting, 'fnd.io/always-on'].filter(key => !wanted.annotations[key])
+  const ofService = [commandsSetting, 'fnd.io/always-on', keepImageVolumesSetting].filter(
+    key => !wanted.annotations[key],
+  )
   const annotations = Object.fromEntries(ofService.map(key => [key, '']))
   await updateFn(deps, fn, {
     memory: wanted.memoryMb,

@@ -5,7 +5,13 @@ import { imageServiceOf } from '../../model/images/service.ts'
 import type { Fn } from '../../model/objects.ts'
 import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
-import { detectMode, type ImageMode, type ModeDeps, withOwnCommand } from '../deploy/image-mode.ts'
+import {
+  detectMode,
+  type ImageMode,
+  type ModeDeps,
+  withOwnCommand,
+  withoutImageVolumes,
+} from '../deploy/image-mode.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { checkStartCommand } from '../rules/starts.ts'
 import { blameFn, type Plan } from './plan.ts'
@@ -69,7 +75,8 @@ export async function runTrialStart(
     deps.tryStart(owner, tried, hosts, siblings, isCompared)
   if (given.detect) {
     const trial = await detectMode({ ...deps, tryStart }, { app, fn, input: given })
-    return { trial, found: trial.isService ? { ...withOwnCommand(given), is_app: true } : given }
+    if (!trial.isService) return { trial, found: withoutImageVolumes(given) }
+    return { trial, found: { ...withOwnCommand(given), is_app: true } }
   }
   return { trial: await tryStart(app, fn), found: given }
 }

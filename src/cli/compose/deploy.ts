@@ -1,6 +1,7 @@
 /** `fnd deploy`, `fnd diff` and `fnd dev` for Compose files. */
 
 import { CliError } from '../../base/cli-error.ts'
+import { functionSettings } from '../../model/settings/function-settings.ts'
 import type { ProjectChange } from '../../wire/deploys.ts'
 import { deploy } from '../deploy/pipeline.ts'
 import { planRepeatably } from '../deploy/plan/replan.ts'
@@ -172,7 +173,12 @@ async function planOf(
 ): Promise<ComposePlan> {
   const isWhole = flags.prune === true
   const options = { ...flags, prune: true }
-  const own = await targetOf(session, { ...project, isWhole }, options, removals)
+  const own = await targetOf(
+    session,
+    { ...withKeptContainers(session, project), isWhole },
+    options,
+    removals,
+  )
   if (!isWhole) for (const text of renameWarnings(stored, project.fns)) session.terminal.note(text)
   const orphans = stored
     .filter(({ name }) => !isWhole && !project.fns.some(one => one.name === name))
@@ -190,6 +196,16 @@ async function planOf(
     report: async () => undefined,
   }
   return { project, target, kept, ...(own.report && { report: own.report }) }
+}
+
+/** An older cluster would refuse the setting, and `fnd dev` must leave no container behind. */
+function withKeptContainers({ client, flags }: Session, project: Project): Project {
+  const { since = 0 } = functionSettings.service.keepsContainer
+  if (client.clusterVersion < since || flags.isDev) return project
+  const fns = project.fns.map(fn =>
+    fn.fields.run_once ? fn : { ...fn, fields: { keep_container: true, ...fn.fields } },
+  )
+  return { ...project, fns }
 }
 
 const foreignFlags = anyOf(`

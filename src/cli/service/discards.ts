@@ -11,7 +11,7 @@ export async function confirmDiscards(session: Session, change: 'upgrade' | 'sto
   // FND_DATA may name the directory that the service gets next.
   const host = { ...session.host, env: { ...session.host.env, FND_DATA: undefined } }
   const { client } = new Session(host, { context: localContext })
-  const all = await listDiscards(client, { own_node: 'true' })
+  const all = await listDiscards(client, { own_node: 'true', restart: 'true' })
   const ended = all.filter(one => change === 'stop' || !one.is_container)
   await session.discards.confirm(ended.map(({ warning }) => warning))
 }

@@ -40,7 +40,7 @@ interface Service {
 
 /** Names a database outside a volume, which ends with its instance. */
 function findLosses({ fnId }: Service): Promise<string[]> {
-  return request('GET /fnd/v1/discards', { query: { fn_ids: fnId } }).then(
+  return request('GET /fnd/v1/discards', { query: { fn_ids: fnId, restart: 'true' } }).then(
     ({ items }) => items.map(({ warning }) => sentence(warning.replace(/^warning: /, ''))),
     cause => [
       `It is unknown whether data outside a volume would be lost. ${errorOf(cause).message}`,

@@ -24,7 +24,6 @@ import {
   type StartSpec,
 } from '../driver.ts'
 import { openListenerDir } from '../instances/listener.ts'
-import type { ServiceRecords } from '../service/records.ts'
 import type { CommandOptions } from '../service/running.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { Container } from './container/container.ts'
@@ -60,7 +59,6 @@ export interface ImageSource {
 export interface DockerDriverOptions extends LauncherOptions {
   readonly startTimeoutMs: number
   readonly images: ImageSource
-  readonly records: ServiceRecords
   /** Limits on responses over stdout. */
   readonly responseLimits: ExchangeLimits
   /** Checks that the receiver of a syslog URL is reachable. Rejects with `FndError`. */
@@ -131,11 +129,17 @@ export class DockerDriver implements Driver {
    * their removal.
    */
   removeVolumeStrays(): Promise<void> {
-    return this.#sweeping.run(() => this.#launcher.removeVolumeStrays())
+    return this.#sweeping.run(() => this.#launcher.strays.removeThoseWithVolumes())
+  }
+
+  /** Call it when a function has changed. */
+  removeUnwanted(): void {
+    if (this.#sweep !== undefined && !this.#isClosed && this.#launcher.kept.hasUnwanted)
+      this.#removeStrays()
   }
 
   #removeStrays(): void {
-    void this.#sweeping.run(() => this.#launcher.removeStrays())
+    void this.#sweeping.run(() => this.#launcher.strays.remove())
   }
 
   get uploads(): Pick<ContainerLauncher, 'claimUploads' | 'stopClaimed'> {
@@ -148,7 +152,8 @@ export class DockerDriver implements Driver {
 
   /** Ids of the images that instances use, even if an instance has no container at the moment. */
   imagesInUse(): Iterable<string> {
-    return [...this.#images.values(), ...(this.#services?.imagesInUse() ?? [])]
+    const ofServices = [...(this.#services?.imagesInUse() ?? []), ...this.#launcher.kept.imageIds()]
+    return [...this.#images.values(), ...ofServices]
   }
 
   takes(image: string): boolean {
@@ -172,7 +177,13 @@ export class DockerDriver implements Driver {
 
   async start(spec: StartSpec, instanceId: string, signal: AbortSignal): Promise<Instance> {
     if (this.#isClosed) throw new FndError('shutting-down')
-    if (spec.isService) return this.withServices(all => all.startWeb(spec, instanceId, signal))
+    if (spec.isService) {
+      const instance = await this.withServices(all => all.startWeb(spec, instanceId, signal))
+      // The instance may replace a kept container, or become one that is no longer wanted.
+      this.removeUnwanted()
+      void instance.exited.then(() => this.removeUnwanted())
+      return instance
+    }
     const { engine, images, responseLimits } = this.#options
     let dir: SocketDir | undefined
     try {

@@ -1,23 +1,19 @@
-/** Starts or adopts containers, tracks them, and removes those that are left over. */
+/** Starts or adopts containers, and tracks them. */
 
-import type { ContainerInfo } from 'dockerode'
 import { assert, FndError } from '../../base/errors.ts'
-import { Lanes } from '../../base/serial.ts'
 import type { DockerConfig } from '../../config/docker.ts'
 import { stopTimeoutMsOf } from '../../model/settings/settings.ts'
 import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
 import { policyOf } from '../policy.ts'
+import type { ServiceRecords } from '../service/records.ts'
 import { Container } from './container/container.ts'
 import {
   type ContainerLimits,
   type ContainerPlan,
   createOptions,
   fixedHostNameOf,
-  fnLabel,
-  instanceLabel,
   labelsOf,
-  nodeLabel,
   overrideDefaults,
   readableNameOf,
   type ServicePlan,
@@ -25,6 +21,8 @@ import {
 import { DockerError } from './daemon/engine.ts'
 import { isOperational, reachesDaemon } from './daemon/failures.ts'
 import { ContainerFiles } from './files/container-files.ts'
+import type { ContainerRecord } from './kept/container-records.ts'
+import { type KeepPolicy, KeptContainers } from './kept/kept-containers.ts'
 import { type Network, Networks } from './network/networks.ts'
 import { probeDaemon } from './own-containers.ts'
 import { userProcessesMaxOn } from './resources/process-limit.ts'
@@ -32,9 +30,10 @@ import { ContainerWeights, type Weight } from './resources/weights.ts'
 import { otherMountsOf } from './service/image-volumes.ts'
 import { withServiceLimits } from './service/limits.ts'
 import type { ContainerStdio } from './stdio/container-stdio.ts'
+import { Strays } from './strays.ts'
 import { dataDirLabel, marksOf } from './survivors/data-dir-label.ts'
 import { type ServiceLabel, serviceLabelOf, withServiceLabel } from './survivors/label.ts'
-import { mountsVolume, type SurvivorDeps } from './survivors/survivor.ts'
+import type { SurvivorDeps } from './survivors/survivor.ts'
 import { Survivors } from './survivors/survivors.ts'
 
 export interface LauncherOptions extends SurvivorDeps {
@@ -45,6 +44,8 @@ export interface LauncherOptions extends SurvivorDeps {
   readonly limits: ContainerLimits
   /** The server's settings that affect containers. After a change, no container is adopted. */
   readonly serverSettings: string
+  readonly keepPolicy: KeepPolicy
+  readonly records: ServiceRecords
   readonly newId: () => string
   readonly onNotice: (detail: string) => void
 }
@@ -69,11 +70,15 @@ interface Creation {
   readonly plan: ContainerPlan
   readonly label: ServiceLabel | undefined
   readonly network: Network
+  /** Set if the container exists, and is only started. */
+  readonly record?: ContainerRecord
 }
 
 export class ContainerLauncher {
   readonly networks: Networks
   readonly survivors: Survivors
+  readonly kept: KeptContainers
+  readonly strays: Strays
   readonly #options: LauncherOptions
   readonly #dataDirMarks: string
   readonly #files: ContainerFiles
@@ -84,12 +89,6 @@ export class ContainerLauncher {
   readonly #specs = new WeakMap<Container, StartSpec>()
   /** The containers that a later process of fnd can adopt. */
   readonly #adoptable = new WeakSet<Container>()
-  /** Stopped containers whose files a volume is about to get, by Docker's id. */
-  readonly #held = new Map<string, Container>()
-  /**
-   * Docker's ids of the containers that are left to the next run, which the sweep must not kill.
-   */
-  readonly #abandoned = new Set<string>()
   readonly #launches = new Set<Promise<unknown>>()
   readonly #weights = new ContainerWeights()
   #isClosed = false
@@ -99,12 +98,21 @@ export class ContainerLauncher {
     this.#dataDirMarks = marksOf(options.dataDir)
     this.#files = new ContainerFiles(options.dataDir, options.onNotice)
     const { engine, config, nodeId, newId, onNotice } = options
-    this.networks = new Networks({ engine, config, nodeId, newId, onNotice })
-    this.survivors = new Survivors({
+    const kept = new KeptContainers({
       ...options,
-      networks: this.networks,
-      isOwn: label => this.#containers.has(label),
+      saveLeftFiles: files => options.records.saveLeftFiles(files),
+      isClaimed: id => this.#files.isClaimed(id),
     })
+    options.records.keptFilesOf = fnId => kept.keptFilesOf(fnId)
+    const isNeeded = (id: string) => kept.has(id)
+    const networks = new Networks({ engine, config, nodeId, newId, onNotice, isNeeded })
+    const isOwn = (label: string) => this.#containers.has(label)
+    const survivors = new Survivors({ ...options, networks, kept, isOwn })
+    const parts = { networks, survivors, kept, files: this.#files, tracked: this.#containers }
+    this.strays = new Strays({ ...options, ...parts })
+    this.kept = kept
+    this.networks = networks
+    this.survivors = survivors
   }
 
   /** Creates, attaches to and starts a container. Rejects with `FndError` or `DockerError`. */
@@ -153,7 +161,7 @@ export class ContainerLauncher {
       .filter(one => one.label?.fnId === fnId && this.#files.isClaimed(one.instanceId))
     await Promise.all(survivors.map(one => one.stop()))
     // The sweep releases the files of containers that this process has never tracked.
-    await this.removeStrays()
+    await this.strays.remove()
     await this.#files.settled()
   }
 
@@ -171,7 +179,8 @@ export class ContainerLauncher {
     const plan = await this.#planOf(request)
     const label = serviceLabelOf(plan, this.#options.serverSettings)
     const adopted = label && (await this.#adopt(request, plan, label))
-    if (adopted) return adopted
+    const existing = adopted ?? (label && (await this.#startAgain(request, plan, label)))
+    if (existing) return existing
     const launchOn = (network: Network) => this.#launchOn(request, { plan, label, network })
     const hostName = fixedHostNameOf(request)
     if (needsHolder(request.spec)) {
@@ -230,6 +239,7 @@ export class ContainerLauncher {
     this.#containers.set(containerId, container)
     this.#adoptable.add(container)
     this.#firstIds.set(container, survivor.instanceId)
+    this.#track(container, { plan, label, network })
     void container.removed.then(() => this.#removeFiles(spec, survivor.instanceId, container))
     try {
       await this.networks.connectRunning(network, spec, container.id)
@@ -245,13 +255,43 @@ export class ContainerLauncher {
     return container
   }
 
+  /** Starts a kept container, if it equals the one that would be created. */
+  async #startAgain(
+    request: LaunchRequest,
+    plan: ContainerPlan,
+    label: ServiceLabel,
+  ): Promise<Container | undefined> {
+    const record = this.kept.take(label, request.spec.definition)
+    if (record === undefined) return undefined
+    try {
+      const network = await this.networks.reopen(record.network, request.spec)
+      return await this.#launchOn(request, { plan, label, network, record })
+    } catch (cause) {
+      this.kept.putBack(record)
+      // Unless the container or its network is gone, a later start must still get its files.
+      if (!(cause instanceof DockerError && cause.statusCode === 404)) throw cause
+      this.#options.onNotice(`replacing a container of function ${label.fnId}: ${cause.message}`)
+      await this.kept.discard(record)
+      return undefined
+    }
+  }
+
+  #track(container: Container, { plan, label, network }: Creation): void {
+    const { appName, fnName, definition } = plan.spec
+    if (label === undefined || definition === undefined) return
+    const { id, createdMs } = container
+    const filesId = this.#firstIds.get(container) ?? plan.containerId
+    const about = { appName, fnName, label, definition, imageId: plan.image }
+    this.kept.track({ ...about, id, filesId, createdMs, network: network.mode })
+  }
+
   #weightOf({ spec, daemon }: ContainerPlan): Weight | undefined {
     return daemon.hasCpuWeights ? this.#weights.add(spec.appId) : undefined
   }
 
   async #launchOn(request: LaunchRequest, creation: Creation): Promise<Container> {
     const { engine } = this.#options
-    const { label, network } = creation
+    const { label, network, record } = creation
     const {
       spec,
       instanceId,
@@ -261,44 +301,57 @@ export class ContainerLauncher {
       output = this.#options.output,
     } = request
     this.#containers.set(containerId, undefined)
+    const filesId = record?.filesId ?? containerId
     let container: Container | undefined
     const weight = this.#weightOf(creation.plan)
     try {
       this.#throwIfClosed()
       const plan = { ...creation.plan, network: network.mode, cpuShares: weight?.shares }
-      const options = label ? withServiceLabel(plan, label) : createOptions(plan)
-      // The label has no part in the decision on an adoption, because 0.6.0 did not set it.
-      options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
-      // The daemon's own runs of a HEALTHCHECK could coincide with the pause for a snapshot; see
-      // `Freezer`.
-      if (spec.mount !== undefined) options.Healthcheck = { Test: ['NONE'] }
-      if (service !== undefined) options.name = readableNameOf(plan)
-      options.HostConfig = overrideDefaults(await engine.facts(), options.HostConfig)
-      if (service?.limits)
-        options.HostConfig = withServiceLimits(options.HostConfig, service.limits)
       const { idOffsets } = await engine.facts()
-      await this.#files.create(containerId, spec, idOffsets, service?.filePermissions)
-      const { id } = await engine.request(docker => docker.createContainer(options))
+      const permissions = service?.filePermissions
+      if (record === undefined) await this.#files.create(containerId, spec, idOffsets, permissions)
+      else await this.#files.writeSecrets(filesId, spec, idOffsets, permissions)
+      const id = record?.id ?? (await this.#create(plan, label))
       const { alwaysStopsGracefully } = policyOf(spec, spec.purpose)
       const own = { instanceId, id, output, stdout, service, alwaysStopsGracefully }
-      container = new Container({ engine, ...own })
+      const onStopped = label && ((stopped: Container) => this.kept.onStopped(stopped))
+      container = new Container({ engine, ...own, onStopped, firstCreatedMs: record?.createdMs })
+      this.#firstIds.set(container, filesId)
       reportRefusals(spec, container)
       this.#specs.set(container, spec)
       this.#containers.set(containerId, container)
       void container.removed.then(() => this.#forget(containerId, network, weight))
       this.#throwIfClosed()
       await container.start()
-      if (!needsHolder(spec)) await this.networks.connectRunning(network, spec, id)
+      this.#track(container, creation)
+      const isConnected = record ? record.network.startsWith('container:') : needsHolder(spec)
+      if (!isConnected) await this.networks.connectRunning(network, spec, id)
       if (label !== undefined) this.#adoptable.add(container)
       weight?.attach(container)
-      void container.removed.then(() => this.#removeFiles(spec, containerId, container))
+      void container.removed.then(() => this.#removeFiles(spec, filesId, container))
       return container
     } catch (cause) {
       if (container === undefined) this.#forget(containerId, network, weight)
       else await container.stop(failureGraceMsOf(spec, spec.purpose))
-      await this.#removeFiles(spec, containerId, container)
+      if (record === undefined) await this.#removeFiles(spec, containerId, container)
       throw cause
     }
+  }
+
+  /** Returns Docker's id. */
+  async #create(plan: ContainerPlan, label: ServiceLabel | undefined): Promise<string> {
+    const { engine } = this.#options
+    const { spec, service } = plan
+    const options = label ? withServiceLabel(plan, label) : createOptions(plan)
+    // The label has no part in the decision on an adoption, because 0.6.0 did not set it.
+    options.Labels = { ...options.Labels, [dataDirLabel]: this.#dataDirMarks }
+    // The daemon's own runs of a HEALTHCHECK could coincide with the pause for a snapshot; see
+    // `Freezer`.
+    if (spec.mount !== undefined) options.Healthcheck = { Test: ['NONE'] }
+    if (service !== undefined) options.name = readableNameOf(plan)
+    options.HostConfig = overrideDefaults(await engine.facts(), options.HostConfig)
+    if (service?.limits) options.HostConfig = withServiceLimits(options.HostConfig, service.limits)
+    return (await engine.request(docker => docker.createContainer(options))).id
   }
 
   /**
@@ -306,6 +359,7 @@ export class ContainerLauncher {
    */
   async #removeFiles(spec: StartSpec, id: string, container: Container | undefined): Promise<void> {
     if (container?.isLeftRunning || container?.isAbandoned || container?.isHeld) return
+    if (container?.isKept) return
     if (spec.files || spec.secretFiles) await this.#files.remove(id)
   }
 
@@ -317,7 +371,7 @@ export class ContainerLauncher {
       const { id } = await engine.request(docker => docker.createContainer({ ...options, Labels }))
       // A failed removal must not hide the result of `use`. The sweep repeats the removal.
       await using removal = new AsyncDisposableStack()
-      removal.defer(async () => void (await reachesDaemon(this.#removeStray(id))))
+      removal.defer(async () => void (await reachesDaemon(this.strays.removeOne(id))))
       return await use(id)
     })
   }
@@ -345,75 +399,10 @@ export class ContainerLauncher {
 
   #forget(containerId: string, network: Network, weight: Weight | undefined): void {
     const container = this.#containers.get(containerId)
-    if (container?.isHeld) this.#held.set(container.id, container)
-    if (container?.isAbandoned) this.#abandoned.add(container.id)
+    if (container !== undefined) this.strays.spareIfNeeded(container)
     this.#containers.delete(containerId)
     weight?.release()
     network.release()
-  }
-
-  /** Removes containers that have this node's label but are not tracked. */
-  async removeStrays(): Promise<void> {
-    const { engine, nodeId, onNotice } = this.#options
-    try {
-      await this.survivors.find()
-      const withFiles = (await this.#files.list()).filter(id => !this.#containers.has(id))
-      const filters = { label: [`${nodeLabel}=${nodeId}`] }
-      const listed = await engine.request(docker => docker.listContainers({ all: true, filters }))
-      if (!Array.isArray(listed)) return onNotice(`${engine.address} is not a Docker daemon`)
-      for (const [id, { isHeld }] of this.#held) if (!isHeld) this.#held.delete(id)
-      const strays = this.#straysOf(listed)
-      const staying = listed.filter(one => !strays.includes(one) || this.#abandoned.has(one.Id))
-      const lanes = new Lanes(removersMax)
-      const { apps = [], own = [] } = Object.groupBy(strays, one =>
-        fnLabel in one.Labels ? 'apps' : 'own',
-      )
-      // podman refuses to remove a holder before the container that has joined its network.
-      for (const group of [apps, own])
-        await Promise.all(group.map(({ Id }) => lanes.run(() => this.#removeStray(Id))))
-      for (const id of withFiles)
-        if (!staying.some(one => one.Labels[instanceLabel] === id)) await this.#files.remove(id)
-    } catch (cause) {
-      // The daemon is unreachable; the sweep runs again when it is back.
-      if (!isOperational(cause)) throw cause
-      if (cause instanceof DockerError) onNotice(`cannot list containers: ${cause.message}`)
-    }
-  }
-
-  /** Rejects with `FndError` unless the daemon confirms that no stray mounts a volume. */
-  async removeVolumeStrays(): Promise<void> {
-    const { engine, nodeId } = this.#options
-    const filters = { label: [`${nodeLabel}=${nodeId}`] }
-    for (let round = 0; round < 3; round++) {
-      const running = await engine.request(docker => docker.listContainers({ filters }))
-      const strays = this.#straysOf(running).filter(mountsVolume)
-      if (strays.length === 0) return
-      for (const { Id } of strays) await this.#removeStray(Id)
-    }
-    throw new FndError('docker-unavailable', { detail: 'a container with a volume does not stop' })
-  }
-
-  #straysOf(listed: readonly ContainerInfo[]): ContainerInfo[] {
-    // An adopted container has the label of its first instance.
-    const ids = new Set(Array.from(this.#containers.values(), container => container?.id))
-    return listed.filter(({ Id, Labels }) => {
-      if (ids.has(Id) || this.survivors.has(Id) || this.#held.has(Id)) return false
-      const label = Labels[instanceLabel] ?? ''
-      return !this.#containers.has(label) && !this.networks.known.has(label)
-    })
-  }
-
-  async #removeStray(id: string): Promise<void> {
-    const { engine, onNotice } = this.#options
-    if (this.#abandoned.has(id)) return
-    try {
-      await engine.request(docker => docker.getContainer(id).remove({ force: true, v: true }))
-    } catch (cause) {
-      // 404 and 409: the container is gone or being removed. The next sweep retries the others.
-      if (!(cause instanceof DockerError)) throw cause
-      if ([404, 409].includes(cause.statusCode)) return
-      onNotice(`cannot remove a container left by an earlier run: ${cause.message}`)
-    }
   }
 
   /** Launches nothing more, and protects the containers that the next process of fnd can adopt. */
@@ -436,7 +425,7 @@ export class ContainerLauncher {
         .map(one => (one.container.isLeftRunning ? one.container.detach() : one.stop())),
     ])
     await Promise.allSettled(this.#launches)
-    await Promise.all([...this.#held.values()].map(container => container.delete()))
+    await this.strays.deleteHeld()
     await this.networks.close()
     await this.#files.close()
   }
@@ -456,6 +445,4 @@ function needsHolder({ listenInside, appNetwork }: StartSpec): boolean {
   return listenInside !== undefined || appNetwork?.needsHolder === true
 }
 
-/** Parallel removals; limited because the daemon has functions to start meanwhile. */
-const removersMax = 4
 const joinErrorPattern = /network|namespace|no such container|not running/i

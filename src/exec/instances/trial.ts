@@ -34,15 +34,20 @@ export interface Trial {
   readonly isPostponed?: boolean
 }
 
+export const postponedTrial: Trial = {
+  servesHttp: true,
+  skipped: 'a service with a volume or a private port is started only for real',
+  isPostponed: true,
+}
+
 /**
  * Skips the trial of a service that holds state: what its start writes cannot be undone, and a
  * second copy may disturb the first. Undefined for any other spec.
  */
 export function postponeTrial(spec: FnSpec): Trial | undefined {
   if (policyOf(spec, 'trial').trial !== 'none') return undefined
-  const skipped = 'a service with a volume or a private port is started only for real'
   const { tcpPorts, opensAnyPort } = spec.service ?? {}
-  return { servesHttp: tcpPorts === undefined && !opensAnyPort, skipped, isPostponed: true }
+  return { ...postponedTrial, servesHttp: tcpPorts === undefined && !opensAnyPort }
 }
 
 /**

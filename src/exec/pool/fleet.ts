@@ -40,6 +40,7 @@ export interface Demand {
     readonly opensAnyPort?: boolean
     readonly restart?: RestartPolicy
     readonly updateOrder?: string
+    readonly keepsContainer?: boolean
   }
   readonly volume?: object
   readonly isIsolated?: boolean

@@ -222,6 +222,8 @@ export class Scaler<C extends object> {
     const inventory = this.#inventory
     const { demand } = fleet
     const sharesVolume = demand.volume !== undefined && !fleet.isFull
+    // A second container would lack the files of the one that is kept.
+    if (demand.service?.keepsContainer) return
     if (inventory.isClosing(fleet) || !(mayRunTwice(demand) || sharesVolume)) return
     if (!inventory.quotas.mayGrow(fleet) || !this.#mayStart(fleet, nowMs)) return
     if (this.#fairness.makeRoom(fleet, nowMs)) fleet.spares.current = inventory.start(fleet, nowMs)

@@ -8,12 +8,14 @@ import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { DirectoryWatches } from '../files/directory-watches.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
 import type { StartHistory } from './endpoint.ts'
+import type { LeftFiles, SaveLeftFiles } from './left-files.ts'
 import type { CommandOptions } from './running.ts'
 import type { ServiceProcess, ServiceProcessOptions } from './service-process.ts'
+import { findWritten } from './written.ts'
 
 type CommonOptions = Pick<
   ServiceProcessOptions,
-  'watches' | 'diskMb' | 'overDiskGraceMs' | 'onData' | 'onOutput'
+  'watches' | 'diskMb' | 'overDiskGraceMs' | 'onData' | 'onOutput' | 'beforeRemoval'
 >
 
 /** What this node has learnt about one version of a function's code. */
@@ -25,6 +27,10 @@ interface Memory {
 const memoriesMax = 10_000
 
 export class ServiceRecords implements Disposable {
+  /** The node sets this before the first start. */
+  saveLeftFiles: SaveLeftFiles = async () => undefined
+  /** The Docker driver sets this: the files of a function's stopped, kept containers. */
+  keptFilesOf: (fnId: string) => readonly LeftFiles[] = () => []
   readonly #output: OutputSink
   #watches: DirectoryWatches | undefined
   readonly #memories = new Map<string, Memory>()
@@ -49,6 +55,7 @@ export class ServiceRecords implements Disposable {
       memory.dataFile = path
       return dataWarning(path, {
         usesNamedVolumes: (spec.service?.imageVolumes ?? spec.volume?.mounts) !== undefined,
+        keepsContainer: spec.service?.keepsContainer,
         upload: spec.files?.mounts.findLast(({ target }) => isWithin(path, target))?.target,
       })
     }
@@ -58,6 +65,7 @@ export class ServiceRecords implements Disposable {
       diskMb: spec.service?.diskMb ?? functionSettings.service.diskMb.default,
       overDiskGraceMs: failureGraceMsOf(spec, spec.purpose),
       onData: memory && onData,
+      beforeRemoval: memory && ((dirs, cwd) => this.saveLeftFiles({ ...spec, dirs, cwd })),
       onOutput: async (stream, chunk) => {
         const logged = spec.purpose === 'exec' ? undefined : this.#output.output(id, stream, chunk)
         await Promise.all([logged, onOutput?.(stream, chunk)])
@@ -78,8 +86,13 @@ export class ServiceRecords implements Disposable {
     types?: readonly string[],
   ): Promise<{ path: string; isDatabase: boolean } | undefined> {
     let path: string | undefined
-    for (const running of this.#processesOf(fnId, types)) {
-      const { dataFile, database } = (await running.findWritten()) ?? {}
+    const kept = types === undefined ? this.keptFilesOf(fnId) : []
+    const searches = [
+      ...this.#processesOf(fnId, types).map(running => () => running.findWritten()),
+      ...kept.map(files => () => findWritten(files.dirs)),
+    ]
+    for (const search of searches) {
+      const { dataFile, database } = (await search()) ?? {}
       if (database !== undefined) return { path: database, isDatabase: true }
       path ??= dataFile
     }

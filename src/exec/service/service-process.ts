@@ -23,6 +23,10 @@ export interface ServiceProcessOptions {
   /** Whether to scan the command's files once more before `exited` settles. */
   readonly hasLastScan: boolean
   readonly onOutput: OutputReceiver
+  /** Gets the files after the exit, before they are removed. Returns a line for the log. */
+  readonly beforeRemoval?:
+    | ((dirs: readonly WritableDir[], cwd: string | undefined) => Promise<string | undefined>)
+    | undefined
   /** Undefined if there is no need to look for data. Returns a warning for the first find. */
   readonly onData: ((path: string) => string | undefined) | undefined
 }
@@ -71,6 +75,10 @@ export class ServiceProcess<
       clearTimeout(this.#timer)
       if (options.hasLastScan) await this.#scanning
       if (options.hasLastScan) await this.#scan()
+      if (this.database !== undefined || !this.#tree.isUnchanged) {
+        const line = await options.beforeRemoval?.(this.#watchedDirs, options.cwd)
+        if (line !== undefined) this.log(line)
+      }
       // A scan that is under way still uses the workspace's descriptor.
       void Promise.all([this.#scanning, this.#readers]).then(() => {
         workspace.remove()
@@ -184,9 +192,12 @@ export class ServiceProcess<
     this.#restsUntilMs = undefined
   }
 
-  #search(onDir?: (path: string) => void): Promise<Written> {
-    const watched = this.#dirs.filter(dir => !dir.isUnwatched)
-    return findWritten(watched, this.#options.cwd, onDir)
+  get #watchedDirs(): WritableDir[] {
+    return this.#dirs.filter(dir => !dir.isUnwatched)
+  }
+
+  #search(onDir: (path: string) => void = () => undefined): Promise<Written> {
+    return findWritten(this.#watchedDirs, this.#options.cwd, { onDir })
   }
 
   async #scan(): Promise<void> {

@@ -66,11 +66,25 @@ export function isNamedLikeDatabase(path: string): boolean {
 
 const depthMax = 64
 
+/** `path` is valid only during the call, and the instance may have replaced it with a link. */
+export interface WrittenEntry {
+  readonly path: string
+  /** The path that messages show. */
+  readonly shown: string
+  readonly isEmptyDirectory: boolean
+}
+
+export interface WrittenVisitor {
+  readonly onDir?: (path: string) => void
+  /** Gets all that is outside the directories of caches, because a database needs its logs. */
+  readonly onEntry?: (entry: WrittenEntry) => void | Promise<void>
+}
+
 /** `cwd` is the project's directory in its bundle, to which the name of a file is relative. */
 export async function findWritten(
   dirs: readonly WritableDir[],
   cwd = '.',
-  onDir?: (path: string) => void,
+  { onDir, onEntry }: WrittenVisitor = {},
 ): Promise<Written> {
   const written: Written = {
     bytes: 0,
@@ -89,6 +103,12 @@ export async function findWritten(
     await using dir = await open(path, constants.O_DIRECTORY | constants.O_NOFOLLOW)
     const base = `/proc/self/fd/${dir.fd}`
     const entries = await readdir(base, { withFileTypes: true })
+    const prefix = label.startsWith(`${cwd}/`) ? label.slice(cwd.length + 1) : label
+    const report = (name: string) =>
+      disposableDir.test(prefix) || top.disposable?.test(prefix)
+        ? undefined
+        : onEntry?.({ path: `${base}/${name}`, shown: prefix + name, isEmptyDirectory: !name })
+    if (entries.length === 0 && depth > 0) await report('')
     const measure = async (name: string) => {
       const stats = await lstat(`${base}/${name}`)
       const { blocks, size, ctimeMs } = stats
@@ -96,7 +116,8 @@ export async function findWritten(
       written.bytes += blocks * 512
       written.holeBytes += Math.max(0, size - blocks * 512)
       written.changedMs = Math.max(written.changedMs, ctimeMs)
-      const shown = (label.startsWith(`${cwd}/`) ? label.slice(cwd.length + 1) : label) + name
+      const shown = prefix + name
+      await report(name)
       const printable = shown.replace(/\p{Cc}/gu, '?')
       if (blocks * 512 > (written.largest?.bytes ?? 0))
         written.largest = { path: printable, bytes: blocks * 512 }

@@ -99,6 +99,7 @@ export function specOf(app: App, fn: Fn, given: SpecSettings, defaults: SpecDefa
   )
   const lasting = defaults.isService && {
     lastingKey: lastingKeyOf(spec, [...paths, ...named], given.restarts),
+    definition: lastingKeyOf(spec, [...paths, ...named]),
   }
   const spread = spreadCount !== undefined && { isSpread: true }
   if (!hasVolume) return { ...spec, ...lasting, ...spread, key: keyOf(spec) }
@@ -121,10 +122,12 @@ function optionsKeyOf({ subpath = '', isSynced, ignored = [] }: PlacedMount): st
   return isSynced ? [subpath, 'sync', ...ignored].join(':') : subpath
 }
 
-/** `any-port` is left out where it does not apply, so that the drivers need not ask again. */
+/** `any-port` and `keep-container` are left out where they do not apply. */
 function serviceSettingsOf(fn: Fn): NonNullable<FnSpec['service']> {
-  const { opensAnyPort: _, ...settings } = readSettings(functionSettings.service, fn.annotations)
-  if (opensAnyPort(fn)) return { ...settings, opensAnyPort: true }
+  const all = readSettings(functionSettings.service, fn.annotations)
+  const { opensAnyPort: _, keepsContainer, ...settings } = all
+  if (opensAnyPort(fn))
+    return { ...settings, opensAnyPort: true, ...(keepsContainer && { keepsContainer }) }
   return impliedPortsOf(fn) === undefined ? settings : { ...settings, tcpPorts: tcpPortsOf(fn) }
 }
 
@@ -132,7 +135,7 @@ function serviceSettingsOf(fn: Fn): NonNullable<FnSpec['service']> {
 function keyOf(spec: Omit<FnSpec, 'key' | 'volume'> & { volume?: object }): string {
   const { timeoutMs, idleTimeoutMs, instancesMin, instancesMax, pauseAfterMs, ...rest } = spec
   const { stopTimeoutS, env, service: settings = {}, ...inside } = rest
-  const { restart, updateOrder, ...others } = settings
+  const { restart, updateOrder, keepsContainer, ...others } = settings
   const { startTimeoutS, aliases, instanceCount, dependsOn, ignoresHealthOf, ...service } = others
   // Released versions hash `runsOnce` under the name `isOneShot`. That name and the order of the
   // fields must stay, so that an upgrade changes no key.

@@ -28,14 +28,16 @@ export const serviceDefaults = {
 /** The facts about a written file that decide which advice `dataWarning` gives for keeping it. */
 export interface WrittenPlace {
   readonly usesNamedVolumes?: boolean
+  readonly keepsContainer?: boolean | undefined
   /** The mount point of the project's files, if the file is among them. */
   readonly upload?: string | undefined
 }
 
 export function dataWarning(path: string, place: WrittenPlace = {}): string {
+  const when = place.keepsContainer ? 'its container is replaced' : 'it stops'
   return (
     `the service wrote ${path}, which will not be kept: each instance has its own files, ` +
-    `and they are discarded when it stops. ${keepingAdvice(place)}`
+    `and they are discarded when ${when}. ${keepingAdvice(place)}`
   )
 }
 

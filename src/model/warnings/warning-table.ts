@@ -129,6 +129,12 @@ const volumes = {
     remedy:
       '[Add its directory](../topics/volumes.md#adding-or-changing-a-path) with `--volume`, or under `volumes` in a Compose file.',
   },
+  'database-saved': {
+    meaning:
+      'A database outside a volume was discarded with its instance, and fnd has [saved a copy](../topics/services.md#what-can-be-lost). It changes the exit code only with `--strict`.',
+    remedy:
+      'Copy it into a volume with `fnd volumes cp`, or delete the directory. Otherwise fnd deletes it after seven days.',
+  },
   'volume-unavailable': {
     meaning: "A volume's node does not respond, or has lost the directory.",
     remedy:

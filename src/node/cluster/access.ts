@@ -81,7 +81,7 @@ export function openAccess(deps: {
     publicUrl: config.publicUrl,
     corsOrigins: config.cors.origins,
   })
-  const discards = new DiscardReview(cluster, exec)
+  const discards = new DiscardReview(cluster, exec, config.dataDir)
   serveOutsideFiles({ cluster, exec })
   cluster.problems.add(() => databaseWarnings(exec.driver))
   const isSandboxed = () => exec.driver.isolation().level === 'namespaces'

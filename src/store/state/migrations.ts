@@ -75,6 +75,25 @@ export const migrations: readonly Migration[] = [
         ? undefined
         : { 'fnd.io/instances': 'null' },
   },
+  // A volume would tie the service to one node, so its deploys must not begin to keep a `VOLUME`.
+  {
+    version: 13,
+    fn: ({ annotations }) =>
+      'fnd.io/commands' in annotations && !('fnd.io/keep-image-volumes' in annotations)
+        ? { 'fnd-deploy/discards-image-volumes': 'true' }
+        : undefined,
+  },
+  // Only a Compose deploy writes both settings. Its next one would add this, and so be a change.
+  {
+    version: 13,
+    fn: fn => {
+      const { annotations } = fn
+      const isOfCompose =
+        annotations['fnd.io/any-port'] === 'true' && annotations['fnd.io/port-variable'] === 'false'
+      if (!isOfCompose || annotations['fnd.io/run-once'] === 'true') return undefined
+      return unlessSet(fn, { 'fnd.io/keep-container': 'true' })
+    },
+  },
 ]
 
 /** `isHttpPortAlsoPrivate` as it was at version 13, which later changes must not affect. */

@@ -25,16 +25,17 @@ export function databaseNotice(
 }
 
 export function databaseWarnings(driver: ExecParts['driver']): Warning[] {
-  const paths = new Map<string, { path: string; advice: string }>()
+  const paths = new Map<string, { path: string; advice: string; when: string }>()
   for (const [{ database }, { appName, fnName, volume, service }] of driver.runningServices()) {
     if (database === undefined) continue
     const usesNames = Boolean(service?.imageVolumes || volume?.mounts?.length)
     const advice = volumeAdvice(database, volume?.paths ?? [], usesNames)
-    paths.set(`${appName}/${fnName}`, { path: database, advice })
+    const when = service?.keepsContainer ? 'its container is replaced' : 'it stops'
+    paths.set(`${appName}/${fnName}`, { path: database, advice, when })
   }
-  return Array.from(paths, ([name, { path, advice }]) => ({
+  return Array.from(paths, ([name, { path, advice, when }]) => ({
     code: 'database-not-kept',
-    message: describe(name, path),
+    message: describe(name, path, when),
     subject: name,
     hint: `to keep it, ${advice}`,
     // The database may be a throwaway index, and the cluster itself is healthy.
@@ -42,6 +43,6 @@ export function databaseWarnings(driver: ExecParts['driver']): Warning[] {
   }))
 }
 
-function describe(name: string, path: string): string {
-  return `${name} writes the database ${path.slice(0, 100)} outside a volume, and loses it whenever it stops`
+function describe(name: string, path: string, when = 'it stops'): string {
+  return `${name} writes the database ${path.slice(0, 100)} outside a volume, and loses it whenever ${when}`
 }

@@ -1,9 +1,11 @@
 /** Reports what becomes of the files outside a volume when a request ends instances or workers. */
 
+import { join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import type { ExecParts } from '../../exec/parts.ts'
 import { served } from '../../model/deploys/rollout.ts'
+import { keepsContainer } from '../../model/services/kept-container.ts'
 import {
   pathsOutside,
   usesNamedVolumes,
@@ -16,11 +18,14 @@ import { takenUploadsOf } from '../uploads/claims.ts'
 import { type DataFile, discardNotice, type SearchDataFiles, shareDataFiles } from './discards.ts'
 import type { Ending } from './endings.ts'
 import { findOutsideFiles } from './outside-files.ts'
+import { savedDirOf } from './saved-databases.ts'
 
 /** All processes of these functions, or of all functions, on one node or on all. */
 export interface EndedProcesses {
   readonly fnIds?: readonly string[] | undefined
   readonly node?: number | undefined
+  /** The processes start again with the same mounts, so kept containers lose nothing. */
+  readonly isRestart?: boolean
 }
 
 interface Finding {
@@ -31,9 +36,11 @@ interface Finding {
 export class DiscardReview {
   readonly #cluster: ClusterParts
   readonly #exec: ExecParts
+  readonly #dataDir: string
   readonly #search: SearchDataFiles
 
-  constructor(cluster: ClusterParts, exec: ExecParts) {
+  constructor(cluster: ClusterParts, exec: ExecParts, dataDir: string) {
+    this.#dataDir = dataDir
     this.#cluster = cluster
     this.#exec = exec
     this.#search = shareDataFiles(cluster, exec.driver.records)
@@ -66,10 +73,20 @@ export class DiscardReview {
     return Promise.all([...new Set([...services, ...images])].map(one => this.#judge(one, files)))
   }
 
-  #endingsOf({ fnIds }: EndedProcesses): Ending[] {
+  #endingsOf({ fnIds, isRestart }: EndedProcesses): Ending[] {
     const { routes } = this.#cluster.store
     const all = fnIds?.flatMap(id => routes.fnById(id) ?? []) ?? [...routes.all()]
-    return all.map(route => ({ route }))
+    return all.filter(({ fn }) => !(isRestart && keepsContainer(fn))).map(route => ({ route }))
+  }
+
+  /** Undefined for a node that may be too old to save the files. */
+  #placeOfCopy({ app, fn }: Ending['route'], node: number): string | undefined {
+    const { nodeId, state } = this.#cluster
+    const dir = savedDirOf(app.name, fn.name)
+    const name = state.nodes().find(({ id }) => id === node)?.name ?? node
+    if (node !== nodeId)
+      return state.clusterVersion() < 13 ? undefined : `${dir} of the data directory of ${name}`
+    return join(this.#dataDir, dir) + (state.nodes().length > 1 ? ` on ${name}` : '')
   }
 
   async #judge({ route, after }: Ending, files: readonly DataFile[]): Promise<Finding> {
@@ -97,6 +114,7 @@ export class DiscardReview {
       named,
       paths,
       usesNamedVolumes((after ?? route.fn).annotations),
+      database && this.#placeOfCopy(route, database.node),
     )
     const notices = lost.length === 0 ? [] : [notice('files-discarded', warning)]
     if (uploads.length > 0) {

@@ -66,6 +66,7 @@ export function discardNotice(
   paths: readonly string[],
   mounted: readonly string[] = [],
   usesNames = false,
+  savedIn?: string,
 ): string {
   const path = paths.find(Boolean)?.slice(0, 100)
   const what =
@@ -77,7 +78,8 @@ export function discardNotice(
     covering === undefined
       ? `to keep such files in future, ${volumeAdvice(path, mounted, usesNames)}`
       : `--volume ${shellWord(covering)} keeps only what is written from now on`
-  return `warning: this change discards ${what}; ${outlook}`
+  const copy = savedIn === undefined ? '' : ` (fnd saves them for seven days in ${savedIn})`
+  return `warning: this change discards ${what}${copy}; ${outlook}`
 }
 
 /** How to keep a file, whose path is as `findWritten` shows it. */

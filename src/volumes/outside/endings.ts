@@ -1,10 +1,12 @@
 /** Finds the instances and workers that a change ends, from the state that results. Pure. */
 
+import { instanceCountOf } from '../../model/network/private-ports.ts'
 import type { Fn } from '../../model/objects.ts'
+import { keepsContainer } from '../../model/services/kept-container.ts'
 import { givenCountsOf } from '../../model/services/process-types.ts'
 import { isStopped } from '../../model/services/stopped.ts'
 import { fnSettings } from '../../model/settings/settings.ts'
-import { replacesInstances } from '../../rollout/affected.ts'
+import { changesDefinition, replacesInstances } from '../../rollout/affected.ts'
 import { isKeptWarm } from '../../rollout/kept.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { FnChange } from '../../store/state/transition.ts'
@@ -21,6 +23,12 @@ export function endingsOf(changes: readonly FnChange[]): Ending[] {
   return changes.flatMap((change): Ending | [] => {
     const { before: route, after: state, steps } = change
     if (route === undefined) return []
+    if (state !== undefined && keepsContainer(route.fn)) {
+      // A kept container loses its files only when it is replaced, even if it is not running.
+      const isKept = keepsContainer(state.fn) && !changesDefinition(change)
+      if (isKept && instanceCountOf(state.fn) >= instanceCountOf(route.fn)) return []
+      return { route, after: state.fn }
+    }
     if (state === undefined || steps.some(({ type }) => type === 'fn.restart')) return { route }
     // A canary starts beside the instances that run.
     const isReplaced = replacesInstances(change) && state.wanted === state.fn

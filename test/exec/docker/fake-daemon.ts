@@ -2,6 +2,7 @@
  * A real launcher on a fake daemon, which has the containers of an earlier run. They exit only when
  * the test says so, and any request can be made to fail.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -12,6 +13,7 @@ import { fnLabel, nodeLabel } from '../../../src/exec/docker/container/container
 import { Engine } from '../../../src/exec/docker/daemon/engine.ts'
 import { ContainerLauncher } from '../../../src/exec/docker/launcher.ts'
 import type { ServiceLabel } from '../../../src/exec/docker/survivors/label.ts'
+import { ServiceRecords } from '../../../src/exec/service/records.ts'
 
 export const dbLabel: ServiceLabel = {
   fnId: 'F',
@@ -100,6 +102,8 @@ export class FakeDaemon implements AsyncDisposable {
       nodeId: 'node',
       dataDir: dir,
       serverSettings: '',
+      keepPolicy: { wantedOf: () => undefined, catchUp: async () => true },
+      records: new ServiceRecords({ output: () => undefined }),
       output: { output: () => undefined },
       resumeLog: async () => new DisposableStack(),
       stopTimeoutMsOf: () => 600_000,

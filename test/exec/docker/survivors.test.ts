@@ -72,9 +72,9 @@ test('after a failed inspection, nothing starts or is swept until a retry finds 
   const [db, other] = [daemon.add(), daemon.add({ process: 'worker.1' })]
   db.failing.add('json')
   await expect(survivors.take(dbLabel, false)).rejects.toThrow('json failed')
-  await daemon.launcher.removeStrays()
+  await daemon.launcher.strays.remove()
   db.failing.clear()
-  await daemon.launcher.removeStrays()
+  await daemon.launcher.strays.remove()
   for (const { id, state, streams } of [db, other])
     expect([survivors.has(id), state, streams.length]).toEqual([true, 'running', 1])
 })
@@ -83,11 +83,11 @@ test('a volume stays closed while the daemon cannot stop its old writer', async 
   const old = daemon.add({ version: 'old' })
   old.failing.add('kill').add('delete')
   await survivors.keepOnVolume('shop/db', [dbLabel.version])
-  await expect(daemon.launcher.removeVolumeStrays()).rejects.toMatchObject({
+  await expect(daemon.launcher.strays.removeThoseWithVolumes()).rejects.toMatchObject({
     detail: 'a container with a volume does not stop',
   })
   old.failing.clear()
-  await daemon.launcher.removeVolumeStrays()
+  await daemon.launcher.strays.removeThoseWithVolumes()
   expect(old.state).toBe('killed')
 })
 

@@ -180,7 +180,7 @@ test.each<[string, Annotations, Annotations]>([
   ['a closed port', portTwice, { ...portTwice, 'fnd.io/tcp-only': 'true' }],
   ['a shared port', { ...portTwice, 'fnd-deploy/shared-port': 'true' }, portTwice],
   ['a closed, published port', published, { ...published, 'fnd.io/tcp-only': 'true' }],
-  ['any port', anyPort, anyPort],
+  ['any port', anyPort, { ...anyPort, 'fnd-deploy/discards-image-volumes': 'true' }],
   ['only a private port', { 'fnd.io/tcp': '"9200"' }, { 'fnd.io/tcp': '"9200"' }],
 ])('a service with %s refuses visitors as it did before', (_, annotations, expected) => {
   expect(migrated(annotations)).toEqual(expected)
@@ -225,4 +225,15 @@ test.each([
   expect(settingError('fn', key, textOf(after))).toBeUndefined()
   const startsOf = (cron: string) => nextStarts({ cron, zone: 'UTC' }, 0, 50)
   expect(startsOf(after)).toEqual(startsOf(before))
+})
+
+test('a Compose service keeps its container, unless it is a job', () => {
+  const compose = {
+    ...anyPort,
+    'fnd.io/port-variable': 'false',
+    'fnd.io/keep-image-volumes': 'true',
+  }
+  expect(migrated(compose)).toEqual({ ...compose, 'fnd.io/keep-container': 'true' })
+  const job = { ...compose, 'fnd.io/run-once': 'true' }
+  expect(migrated(job)).not.toContainKey('fnd.io/keep-container')
 })

@@ -128,7 +128,7 @@ test('a node that stays lost does not make a finished service run again', async 
 test('only an unasked exit of a service that never listened finishes it', async () => {
   await using shop = await openShop(1)
   const { daemon, fnd, deploy, wordsOf, reaches } = shop
-  const loop = 'trap "exit 0" TERM; echo @run; until test -e /tmp/end; do sleep 0.2; done'
+  const loop = 'trap "exit 0" TERM; echo @run; until rm /tmp/end 2>&-; do sleep 0.2; done'
   const services = {
     worker: service(loop),
     always: service(loop, { restart: 'always' }),

@@ -48,6 +48,7 @@ export async function openDockerDriver(options: {
     output: options.output,
     resumeLog: async () => new DisposableStack(),
     stopTimeoutMsOf: () => undefined,
+    keepPolicy: { wantedOf: () => undefined, catchUp: async () => true },
     serverSettings: '',
     clock: systemClock,
     credentials: () => [],

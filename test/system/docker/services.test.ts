@@ -104,11 +104,13 @@ functions:
   await prints('logs shop/web', 'finished')
 })
 
-test('a VOLUME without --volume is named, and leaves nothing in the daemon', async () => {
+test('a VOLUME that is not kept is named, and leaves nothing in the daemon', async () => {
   await makeServiceImage(daemon.docker, 'httpd', 'store:1', ['VOLUME /srv/data'])
   const hidden = await work.fails(deployLine('store', 'store:1', '--mode service --volume /srv'))
   expect(hidden).toContain("store:1: the image's VOLUME /srv/data would not be kept inside /srv")
-  const { stderr } = await work.run(deployLine('store', 'store:1', '--mode service'))
+  const { stderr } = await work.run(
+    deployLine('store', 'store:1', '--mode service --no-keep-image-volumes'),
+  )
   expect(stderr).toContain('keep it with --volume /srv/data')
   expect(await work.get('/t/store/web/')).toBe('hello from httpd')
   await work.ok('stop store/web')

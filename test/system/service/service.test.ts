@@ -186,9 +186,9 @@ test('a kill is reported with its signal, and a restart or an upgrade is not', a
 test('an upgrade and an uninstall name the database that a process loses', async () => {
   await machine.write('shop/Procfile', 'web: echo rows > shop.db; exec busybox httpd -f -p $PORT')
   await run('./fnd service install; fnd deploy shop')
-  expect(await run('./fnd service install')).toMatch(/discards .* shop\.db/)
+  expect(await run('./fnd service install --yes')).toMatch(/discards .* shop\.db/)
   await run('curl -s http://127.0.0.1:8080/t/shop/shop/')
-  expect(await run('./fnd service uninstall')).toMatch(/discards .* shop\.db/)
+  expect(await run('./fnd service uninstall --yes')).toMatch(/discards .* shop\.db/)
 })
 
 test('a stop waits for a running call beyond TimeoutStopSec', async () => {

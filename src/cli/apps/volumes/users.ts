@@ -53,5 +53,6 @@ export async function confirmDiscards(
   await discards.confirmAhead(
     client,
     users.map(({ fn }) => fn.id),
+    { isRestart: true },
   )
 }

@@ -92,6 +92,7 @@ async function restartApp(
   await session.discards.confirmAhead(
     client,
     fns.map(({ id }) => id),
+    { isRestart: true },
   )
   const checkApp = await prepareAppCheck(session, app.id)
   const results: Restarted[] = []

@@ -49,6 +49,7 @@ async function change(session: Session, target: string, verb: 'stop' | 'start'):
     await session.discards.confirmAhead(
       session.client,
       fns.map(({ id }) => id),
+      { isRestart: true },
     )
     await stopInOrder(session, fns)
   }

@@ -72,8 +72,9 @@ async function uploadMountedFiles(
 async function upload(
   session: Session,
   built: BuiltFn,
-  { isDry, prune }: DeployOptions,
+  options: DeployOptions,
 ): Promise<Pick<UploadedFn, 'image' | 'content' | 'imageMode' | 'annotations'>> {
+  const { isDry } = options
   const { existing, code, annotations } = built
   if ('content' in code) {
     await checkStaysService(session.client, existing, code.content)
@@ -84,13 +85,13 @@ async function upload(
     [Symbol.asyncDispose]: async () => void (buildName && (await releaseBuild(buildName))),
   }
   const appId = existing.app?.id ?? ''
-  const volumes = new ImageVolumes(built, prune)
+  const volumes = new ImageVolumes(session, built, options)
   const exposed: Record<string, string> = {}
   const onPorts = (ports: readonly number[]): void => {
     if (annotations[anyPortSetting] ?? existing.fn?.annotations?.[anyPortSetting])
       exposed[imagePortsKey] = ports.slice(0, tunnelPortsMax).join()
   }
-  if (plan && !transfer && volumes.areKept && !isDry) {
+  if (plan && !transfer && (volumes.areKept || volumes.mayBeKept) && !isDry) {
     const pull = buildName ? 'never' : (annotations['fnd.io/pull'] as string | undefined)
     await inspectImage(session, { appId, image, pull, plan, volumes, onPorts })
   }

@@ -99,7 +99,7 @@ export async function inspectImage(session: Session, request: ImageRequest): Pro
   const outcome = await prepareOnServer(session, request, false)
   if (outcome.status === 'ready') return checkPrepared(session, request, outcome)
   // The start refuses an image that has another `VOLUME` than the known ones.
-  if (!request.volumes.areKnown)
+  if (request.volumes.areKept && !request.volumes.areKnown)
     throw new CliError('failed', `cannot read the volumes of ${request.image}: ${outcome.message}`)
 }
 

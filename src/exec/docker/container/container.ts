@@ -37,6 +37,10 @@ export interface ContainerOptions extends StreamOptions {
    * count as removed while it may still write.
    */
   readonly alwaysStopsGracefully?: boolean
+  /** The creation time of a stopped container that is started again. */
+  readonly firstCreatedMs?: number | undefined
+  /** Runs between the container's exit and its deletion, and resolves to true to prevent that. */
+  readonly onStopped?: ((container: Container) => Promise<boolean>) | undefined
 }
 
 interface State {
@@ -65,8 +69,8 @@ export class Container {
   readonly id: string
   readonly streams: ContainerStreams
   /**
-   * Settles when the container is removed, is unknown to the daemon, or has stopped while `isHeld`.
-   * Never rejects.
+   * Settles when the container is removed, is unknown to the daemon, or has stopped while `isHeld`
+   * or `isKept`. Never rejects.
    */
   readonly removed: Promise<Exit>
   /** Why the container is being stopped. Set by the code that manages its volume. */
@@ -75,6 +79,8 @@ export class Container {
   isAbandoned = false
   /** fnd began to stop the running container, so the exit code says nothing about its work. */
   wasAskedToStop = false
+  /** The container has stopped, and stays at the daemon for a later start. */
+  isKept = false
   readonly #options: ContainerOptions
   readonly #settle: (exit: Exit) => void
   #exit: Exit | undefined
@@ -92,7 +98,7 @@ export class Container {
   constructor(options: ContainerOptions) {
     this.#options = options
     this.id = options.id
-    this.createdMs = options.createdMs ?? Date.now()
+    this.createdMs = options.createdMs ?? options.firstCreatedMs ?? Date.now()
     const { promise, resolve } = Promise.withResolvers<Exit>()
     this.removed = promise
     this.#settle = resolve
@@ -199,7 +205,7 @@ export class Container {
     if (pid === undefined || this.#removing !== undefined) return undefined
     const files = holdContainerFiles({ id, pid, createdMs: this.createdMs }, () => {
       this.#holds -= 1
-      if (!this.isHeld) void this.#removing?.then(() => this.delete())
+      if (!this.isHeld) void this.#removing?.then(() => this.isKept || this.delete())
     })
     if (files !== undefined) this.#holds += 1
     return files
@@ -309,18 +315,24 @@ export class Container {
 
   async #remove(): Promise<void> {
     this.#isKilled = this.#exit === undefined
-    const end = () => (this.isHeld ? reachesDaemon(this.#kill()) : this.delete())
-    await (this.#isKilled && this.#options.alwaysStopsGracefully ? this.#confirm(end) : end())
+    const { onStopped, alwaysStopsGracefully } = this.#options
+    const end = () => (this.isHeld || onStopped ? reachesDaemon(this.#kill()) : this.delete())
+    const isReached = await (this.#isKilled && alwaysStopsGracefully ? this.#confirm(end) : end())
+    if (onStopped !== undefined) {
+      this.isKept = await onStopped(this)
+      if (isReached && !this.isKept && !this.isHeld) await this.delete()
+    }
     this.#release()
   }
 
   /** Repeats `end` until it is certain that the container has stopped, or until fnd has to exit. */
-  async #confirm(end: () => Promise<boolean>): Promise<void> {
+  async #confirm(end: () => Promise<boolean>): Promise<boolean> {
     for (;;) {
       const ending = end()
-      if (await withTimeout(systemClock, ending, hostKillAfterMs)) return
+      if (await withTimeout(systemClock, ending, hostKillAfterMs)) return true
       signalFromHost(this, 'SIGKILL')
-      if ((await ending) || hasExitedOnHost(this) || !this.#options.engine.isAwaited) return
+      if (await ending) return true
+      if (hasExitedOnHost(this) || !this.#options.engine.isAwaited) return false
       await Bun.sleep(downPollMs)
     }
   }

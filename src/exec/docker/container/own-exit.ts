@@ -32,7 +32,9 @@ export async function hasExitedUnasked(
       filters: { container: [containerId] },
     }
     const lines = await engine.request(async docker => text(await docker.getEvents(query)))
-    const actions = lines.split('\n').map(line => fieldsOf(tryParseJson(line)).Action)
+    const all = lines.split('\n').map(line => fieldsOf(tryParseJson(line)).Action)
+    // A kept container also has the events of its earlier runs.
+    const actions = all.slice(all.lastIndexOf('start') + 1)
     // A daemon that has restarted since the exit has no events of it.
     return actions.includes('die') && !actions.includes('kill')
   } catch (cause) {

@@ -104,11 +104,17 @@ export class ContainerFiles {
           permissions: permissionsWithin(given.permissions, target),
         })
     }
+    await this.writeSecrets(containerId, spec, root, given)
+  }
+
+  /** A container that is started again needs them anew, because a reboot empties their tmpfs. */
+  async writeSecrets(containerId: string, spec: StartSpec, root: Ids, given = ofRoot) {
     if (spec.secretFiles !== undefined) {
       if ((await statfs(memoryDir)).type !== TMPFS_MAGIC)
         throw refusal(`secret files need a tmpfs at ${memoryDir}, and this node has none`)
       await makeRoot(this.roots.secrets, root)
       const dir = join(this.roots.secrets, containerId)
+      await rm(dir, { recursive: true, force: true })
       await mkdir(dir)
       await chmod(dir, 0o711)
       for (const [index, { value, target }] of spec.secretFiles.entries()) {

@@ -45,6 +45,8 @@ export interface NetworksOptions {
   readonly nodeId: string
   readonly newId: () => string
   readonly onNotice: (detail: string) => void
+  /** Whether a container that stays at the daemon has joined the network of this holder. */
+  readonly isNeeded: (holderId: string) => boolean
 }
 
 /** Delay before a spare is replaced, so that the start that took it gets the CPU first. */
@@ -152,6 +154,33 @@ export class Networks {
     this.known.add(label)
     this.#count(network, 1)
     return this.#held({ id: holder.Id, label, network })
+  }
+
+  /**
+   * The network of a kept container, whose holder is started again and connected. Rejects with
+   * `FndError`, `DockerError` or a system error.
+   */
+  async reopen(mode: string, spec: StartSpec): Promise<Network> {
+    const [, id] = /^container:(.*)/.exec(mode) ?? []
+    if (id === undefined) return this.plain(mode)
+    // The holder may still be stopping.
+    await Promise.all(this.#removals)
+    const { Config, HostConfig } = await this.#inspect(id)
+    const holder = {
+      id,
+      label: Config.Labels[instanceLabel] ?? '',
+      network: HostConfig.NetworkMode ?? '',
+    }
+    this.#count(holder.network, 1)
+    const network = this.#held(holder)
+    try {
+      // Unlike a start, this gives a new namespace even if the holder has been left running.
+      await this.#options.engine.request(docker => docker.getContainer(id).restart({ t: 0 }))
+      return connect(network, spec, await this.#awaitHolder(id))
+    } catch (cause) {
+      network.release()
+      throw cause
+    }
   }
 
   /** A container gets the host name of its holder, so one with a fixed name cannot use a spare. */
@@ -275,13 +304,13 @@ export class Networks {
 
   async #removeNow({ id, label }: Holder): Promise<void> {
     try {
-      await this.#options.engine.request(
-        docker => docker.getContainer(id).remove({ force: true, v: true }),
-        removeTimeoutMs,
-      )
+      await this.#options.engine.request(docker => {
+        const holder = docker.getContainer(id)
+        return this.#options.isNeeded(id) ? holder.kill() : holder.remove({ force: true, v: true })
+      }, removeTimeoutMs)
     } catch (cause) {
       if (!isOperational(cause)) throw cause
-      // The holder is gone, or being removed. The driver's next sweep finds any other leftover.
+      // The holder is gone, stopped or being removed. The next sweep finds any other leftover.
       if (cause instanceof DockerError && [404, 409].includes(cause.statusCode)) return
       this.#options.onNotice(`cannot remove network holder ${id.slice(0, 12)}: ${cause.message}`)
     } finally {

@@ -156,14 +156,15 @@ export class ContainerServices {
       const command = new ContainerCommand(container, layout?.hostname, receiver.resolve)
       if (oneOff?.terminal !== undefined) command.input?.resize(oneOff.terminal)
       spec.onSpawn?.(command)
-      const dirs = layout?.dirs ?? []
-      // The daemon removes the files together with the container.
+      const dirs = this.#deps.launcher.kept.rememberDirs(container.id, layout?.dirs ?? [])
+      // The daemon removes the files together with the container, and `KeptContainers` saves them.
       const files = { open: () => dirs, remove: () => undefined, hold: () => container.holdFiles() }
       const own = { cwd: undefined, isDiskPolled: dirs.length > 0, hasLastScan: false }
       const started = records.follow(
         spec,
         options,
-        common => new ServiceProcess(command, files, { ...common, ...own }),
+        common =>
+          new ServiceProcess(command, files, { ...common, ...own, beforeRemoval: undefined }),
       )
       if (container.isAdopted)
         started.note('fnd has restarted, and this container has kept running')

@@ -10,7 +10,7 @@ import { type ContainerPlan, createOptions, fnLabel } from '../container/contain
 
 const labelName = 'fnd.io/service'
 
-const isServiceLabel = is.object({
+export const isServiceLabel = is.object({
   fnId: is.text,
   /** The id of the function, or of its version that gets a share of the traffic. */
   routeId: is.text,

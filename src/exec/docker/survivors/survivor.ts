@@ -36,6 +36,7 @@ export interface Found {
   /** Undefined for a command that ran once, and for a container of fnd 0.5.0 or earlier. */
   readonly label: ServiceLabel | undefined
   readonly network: Network
+  readonly onStopped: (container: Container) => Promise<boolean>
 }
 
 type StopConfig = ContainerInspectInfo['Config'] & { StopSignal?: string; StopTimeout?: number }
@@ -88,6 +89,7 @@ export class Survivor {
       createdMs: Date.parse(info.Created),
       // The label does not say whether the container holds state.
       alwaysStopsGracefully: true,
+      onStopped: label && found.onStopped,
     })
     this.container.streams.markServing()
     void this.container.removed.then(async () => (await this.#log.promise)?.[Symbol.dispose]())

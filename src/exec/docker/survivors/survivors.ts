@@ -6,12 +6,15 @@
  * above the launcher treats it like a new container. `node/survivors.ts` causes those starts, and
  * stops the containers that are no longer wanted.
  */
+
 import type { ContainerInfo, ContainerInspectInfo } from 'dockerode'
 import { Lanes } from '../../../base/serial.ts'
 import type { FnSpec } from '../../driver.ts'
+import type { Container } from '../container/container.ts'
 import { fnLabel, instanceLabel, nodeLabel } from '../container/container-spec.ts'
 import { hasExitedUnasked } from '../container/own-exit.ts'
 import { isOperational } from '../daemon/failures.ts'
+import type { KeptContainers } from '../kept/kept-containers.ts'
 import type { Networks } from '../network/networks.ts'
 import { readKeptOutput } from './kept-output.ts'
 import { readServiceLabel, type ServiceLabel } from './label.ts'
@@ -22,6 +25,7 @@ export interface SurvivorsDeps extends SurvivorDeps {
   readonly nodeId: string
   readonly dataDir: string
   readonly networks: Networks
+  readonly kept: KeptContainers
   /** Whether this process has created the container with this instance label. */
   readonly isOwn: (label: string) => boolean
   readonly onNotice: (detail: string) => void
@@ -175,15 +179,17 @@ export class Survivors {
   }
 
   async #add({ Id: id }: ContainerInfo, listed: readonly ContainerInfo[]): Promise<void> {
-    const { engine, networks, onNotice } = this.#deps
+    const { engine, networks, kept, onNotice } = this.#deps
     const info = await inspectIfPresent(engine, id)
     if (info === undefined) return
     this.#seen.add(id)
     const { Labels, Env } = info.Config
     const instanceId = Labels[instanceLabel] ?? id
-    const label = readServiceLabel(Labels)
+    const record = kept.recordOf(id)
+    // A container that was started again runs a later version than its own label says.
+    const label = record?.label ?? readServiceLabel(Labels)
     if (!info.State.Running && !info.State.Paused) {
-      if (label !== undefined) await this.#addExited(info, label, instanceId)
+      if (label !== undefined && !record?.hasEnded) await this.#addExited(info, label, instanceId)
       return
     }
     // The container of a function has nothing to save, and is removed as a stray.
@@ -191,7 +197,9 @@ export class Survivors {
     const mode = info.HostConfig.NetworkMode ?? ''
     const holder = listed.find(one => mode === `container:${one.Id}` && one.State === 'running')
     const network = networks.takeOver(mode, holder)
-    const survivor = new Survivor(this.#deps, { info, instanceId, label, network })
+    kept.markInUse(id)
+    const onStopped = (container: Container) => kept.onStopped(container)
+    const survivor = new Survivor(this.#deps, { info, instanceId, label, network, onStopped })
     this.#all.set(id, survivor)
     const { container } = survivor
     // An abandoned container still runs, so it stays on the list, which the sweep of strays spares.

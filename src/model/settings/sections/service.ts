@@ -257,6 +257,16 @@ export const service = {
     restarts: true,
     ignoredWhen: isNotImageService,
   },
+  keepsContainer: {
+    name: 'keep-container',
+    since: 13,
+    type: boolean,
+    default: false,
+    help: "with --any-port: start the same container again, until the service's definition changes",
+    note: 'A Compose deploy turns it on. See [Restarts](../topics/compose.md#the-same-container).',
+    restarts: false,
+    ignoredWhen: isNotImageService,
+  },
   droppedCapabilities: {
     name: 'cap-drop',
     since: 13,

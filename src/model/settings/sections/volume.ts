@@ -72,6 +72,7 @@ export const volume = {
     type: boolean,
     default: false,
     help: 'keep each VOLUME of the image at which nothing else is mounted',
+    note: "A deploy [turns it on](../topics/volumes.md#keeping-an-images-volumes) if a service's image has such a `VOLUME`.",
     restarts: true,
     ignoredWhen: isNotImageService,
   },

@@ -79,7 +79,8 @@ export const lifeStacks: Stacks = {
 
   async 'a service becomes unhealthy'(run) {
     const healthcheck = { test: 'test ! -e /tmp/sick', interval: '1s', retries: 2 }
-    run.define({ web: { script: `echo start >> /data/starts; ${serve}`, volumes, healthcheck } })
+    const script = `rm -f /tmp/sick; echo start >> /data/starts; ${serve}`
+    run.define({ web: { script, volumes, healthcheck } })
     await run.up()
     await run.exec('web', 'touch /tmp/sick')
     await Bun.sleep(8000)

@@ -85,7 +85,7 @@ export const mountStacks: Stacks = {
     await run.exec('db', 'touch /tmp/mark')
     await run.crash('db')
     await run.sees('db', state, 'host=db one key v1 999:700 999:644')
-    await run.sees('db', 'ls /tmp', { row: 'files outside volumes', compose: 'mark', fnd: '' })
+    await run.sees('db', 'ls /tmp', 'mark')
     run.write({ 'rows/seed': 'v2\n' })
     await run.up()
     await run.sees('db', state, 'host=db one key v2 999:700 999:644')
