@@ -119,8 +119,11 @@ test('a rollout repeats a start that another command has cancelled', async () =>
   const restart = work.start('restart copied/web --yes')
   await until(() => gate.waits > 0, 'the new instance starts', 60_000)
   // A copy into the volume stops all that uses it.
-  await work.ok('volumes cp note.txt copied/web:data/note.txt')
+  const { waits } = gate
+  const copy = work.start('volumes cp note.txt copied/web:data/note.txt')
+  await until(() => gate.waits > waits, 'the instance starts again', 60_000)
   gate.isOpen = true
+  expect(await copy.ended).toStartWith('0 ')
   expect(await restart.ended).toStartWith('0 ')
   expect(await work.get('/t/copied/web')).toBe('one - -')
   expect(await work.get('/t/copied/web/id')).not.toBe(first)

@@ -20,7 +20,7 @@ test('--rollback-on-failure undoes an earlier failed deploy too', async () => {
   expect(await shop.serves()).toBe('release 3')
 })
 
-test('a failed deploy and its fix are undone together, with a change that never served', async () => {
+test('a fix is undone together with the failure and the change before it', async () => {
   await using shop = await deployedStack(fnd)
   await shop.fail(stack(shop.app, 4, true, 'config: { A: "4" }\n'))
   await shop.user.run(`config set ${shop.app} HAND=1`)

@@ -176,7 +176,7 @@ function describeData(app: string, undone: readonly WireDeployRecord[]): string 
     {}
   const earlier =
     snapshots &&
-    '\nan earlier deploy has failed, and may have changed data too; to go back to before that one: ' +
+    '\nan earlier deploy has failed, and may have changed data too; to go back to before it: ' +
       restoreCommandOf(app, { kind: 'unfinished', number: 0, snapshots })
   return `a rollback leaves data as it is${restore ?? ''}${earlier ?? ''}`
 }

@@ -13,7 +13,7 @@ import { clusterVersionOf, type Tx } from '../rows.ts'
 import { History } from './history.ts'
 import {
   appObjectOf,
-  type Draft,
+  Draft,
   filesObjectOf,
   fnObjectOf,
   presentContentOf,
@@ -44,6 +44,7 @@ export function prepareReleases(
       const app = findApp(tx, appId)
       if (app === undefined) return []
       const history = new History(tx, app)
+      addFormerFiles(tx, history, command)
       const synced = syncDraft(tx, app, history.draft, byApp.get(appId) ?? [])
       for (const keep of keepSecrets) keep()
       history.noteStarts()
@@ -100,6 +101,14 @@ function applyToHistory(
     summary: isDeploy ? undefined : audit?.summary.slice(0, summaryLengthMax).toWellFormed(),
     previous: lastServedOf(history.last),
   })
+}
+
+/** An app of 0.8.0 has no stored files until a deploy changes them, which saves the former. */
+function addFormerFiles(tx: Tx, { draft, last }: History, { deploy }: Command): void {
+  const former = deploy?.id ? findWantedFiles(tx, draft.appId, deploy.id) : undefined
+  if (former === undefined || last === undefined) return
+  const object = filesObjectOf(draft.appId, former)
+  if (draft.versionOf(object.id) === undefined) new Draft(tx, draft.appId, last.number).put(object)
 }
 
 function syncDraft(tx: Tx, app: App, draft: Draft, changes: readonly Change[]): Synced {
