@@ -3,11 +3,16 @@ export class Gate implements Disposable {
   isOpen = true
   /** Counts the requests of instances that wait to listen. */
   waits = 0
+  /** Has one element for each instance that has waited. */
+  readonly waiters = new Set<string>()
   readonly #server = Bun.serve({
     hostname: '127.0.0.1',
     port: 0,
-    fetch: () => {
-      if (!this.isOpen) this.waits += 1
+    fetch: ({ url }) => {
+      if (!this.isOpen) {
+        this.waits += 1
+        this.waiters.add(url)
+      }
       return new Response(this.isOpen ? 'open' : '')
     },
   })
@@ -15,7 +20,7 @@ export class Gate implements Disposable {
   files(word: string): Record<string, string> {
     const source = `const { A = '-', S = '-' } = process.env
 if (A === 'bad') throw new Error('A is ' + A)
-const isOpen = async () => (await (await fetch('${this.#server.url}')).text()) === 'open'
+const isOpen = async () => (await (await fetch('${this.#server.url}' + id)).text()) === 'open'
 const serve = (q, r) => r.end(q.url === '/id' ? id : ['${word}', A, S].join(' '))
 const id = crypto.randomUUID()
 ;(async () => {

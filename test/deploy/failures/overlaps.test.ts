@@ -119,9 +119,8 @@ test('a rollout repeats a start that another command has cancelled', async () =>
   const restart = work.start('restart copied/web --yes')
   await until(() => gate.waits > 0, 'the new instance starts', 60_000)
   // A copy into the volume stops all that uses it.
-  const { waits } = gate
   const copy = work.start('volumes cp note.txt copied/web:data/note.txt')
-  await until(() => gate.waits > waits, 'the instance starts again', 60_000)
+  await until(() => gate.waiters.size > 1, 'the instance starts again', 60_000)
   gate.isOpen = true
   expect(await copy.ended).toStartWith('0 ')
   expect(await restart.ended).toStartWith('0 ')
