@@ -81,6 +81,8 @@ export class Directories implements Disposable {
   readonly #staged = new Map<string, Staged>()
   /** Why the last pause had to check all files, by the name of the volume. */
   readonly #fullScans = new Map<string, string>()
+  /** Why a frequent snapshot last had to copy all of PostgreSQL, by the name of the volume. */
+  readonly #doubts = new Map<string, string>()
   readonly #watches = new KeptWatches()
   #isClosed = false
 
@@ -150,7 +152,7 @@ export class Directories implements Disposable {
     // Only periodic snapshots compact or are frequent, and nobody waits for those.
     const isPeriodic = options.compacts || options.isFrequent
     const taking = isPeriodic ? this.#withSharedThread(take) : this.#withThread(take)
-    const { openFiles, ...captured } = await taking.catch(async error => {
+    const { openFiles, doubt, ...captured } = await taking.catch(async error => {
       // The catalog may be damaged, and the next snapshot can do without it.
       const isSuspect =
         /^(SQLite|Syntax|Assertion)Error/.test(error.detail) && error.code !== 'disk-full'
@@ -158,6 +160,7 @@ export class Directories implements Disposable {
       throw error
     })
     if (openFiles !== undefined) this.surveys.setOpenFiles(this.filesOf(volume), openFiles)
+    if (doubt !== undefined) this.#reportDoubt(volume, doubt)
     // A damaged pack that the new snapshot refers to has just been rewritten, so it is intact.
     for (const hash of damaged) if (hash in captured.packs) files.damaged.markRepaired(hash)
     return captured
@@ -289,6 +292,12 @@ export class Directories implements Disposable {
     if (reason === this.#fullScans.get(name)) return
     this.#fullScans.set(name, reason)
     this.#log.warn({ volume: name, reason }, 'a snapshot had to check all files during its pause')
+  }
+
+  #reportDoubt({ name }: Volume, reason: string): void {
+    if (reason === this.#doubts.get(name)) return
+    this.#doubts.set(name, reason)
+    this.#log.info({ volume: name, reason }, 'a snapshot needed more than the WAL of PostgreSQL')
   }
 
   #newScratchDir(epochDir?: string): string {

@@ -8,7 +8,8 @@
 import { join } from 'node:path'
 import { assert, FndError } from '../../base/errors.ts'
 import type { StoredSnapshot } from '../../model/volumes/volume.ts'
-import { Catalog } from './catalog.ts'
+import { Clusters } from '../postgres/clusters.ts'
+import { Catalog, isAtOrBelow } from './catalog.ts'
 import { ChangeWatch, type SuspendedWatch } from './change-watch.ts'
 import { selectPaths } from './changed-paths.ts'
 import { type PackRange, pageCount, partBytes, type SnapshotRoot } from './format.ts'
@@ -37,13 +38,18 @@ export interface CaptureRequest {
   readonly marginBytes?: number
   /** Volumes with at least this many files are watched for changes. If undefined, none is. */
   readonly watchedFilesMin?: number
-  /** Whether only the short interval of a cluster has caused the snapshot. */
+  /**
+   * Whether only the short interval of a cluster has caused the snapshot. Of PostgreSQL's files, it
+   * may then copy only the WAL.
+   */
   readonly isFrequent?: boolean
 }
 
 export interface Captured extends Pick<StoredSnapshot, 'root' | 'packs' | 'sizes' | 'copiedBytes'> {
   /** Of a frequent snapshot: some of the files that may be mapped, by their paths in the index. */
   readonly openFiles?: readonly string[]
+  /** Of a frequent snapshot: why it has copied all files of a PostgreSQL server. */
+  readonly doubt?: string | undefined
 }
 
 /** What a frequent snapshot passes on to the next. */
@@ -67,14 +73,15 @@ const inPlaceBytesMax = 256 * 2 ** 20
 const scanAllEveryMs = 60_000
 
 /** SQLite rebuilds its shared memory after a crash. */
-const openFilesSql = `SELECT path FROM entries WHERE must_read = 1 AND path NOT GLOB '*-shm'
-  LIMIT 200`
+const openFilesSql = "SELECT path FROM entries WHERE must_read = 1 AND path NOT GLOB '*-shm'"
+const openFilesMax = 200
 
 export class Capture implements Disposable {
   readonly #request: CaptureRequest
   readonly #catalog: Catalog
   readonly #writer: PackWriter
   readonly #packs: PackUsage
+  readonly #clusters: Clusters
   /** The sizes of the volume's paths, as of the last scan of all files. */
   #sizes: Captured['sizes'] = {}
   #watch: ChangeWatch | undefined
@@ -87,6 +94,12 @@ export class Capture implements Disposable {
     this.#writer = new PackWriter(draftsDir, request.marginBytes)
     this.#catalog = new Catalog(request.dir)
     this.#packs = new PackUsage(this.#catalog, request.packsDir)
+    this.#clusters = new Clusters({
+      catalog: this.#catalog,
+      writer: this.#writer,
+      files: this.#files,
+      read: (paths, range) => this.#newScan({}).read(this.#files, paths, range),
+    })
   }
 
   /** Takes over the watch of the last snapshot, and closes it unless `keepWatch` passes it on. */
@@ -100,20 +113,30 @@ export class Capture implements Disposable {
 
   /** Whether the pause stays short without a Btrfs snapshot, even if all large files change. */
   hasFewLargeFiles(): boolean {
-    const parts = this.#catalog.value<number>('SELECT count(*) FROM parts WHERE number > 0') ?? 0
-    return this.#hasFiles(1) && parts * partBytes <= inPlaceBytesMax
+    const count = (condition: string, ...paths: string[]) =>
+      this.#catalog.value<number>(`SELECT count(*) FROM parts WHERE ${condition}`, ...paths) ?? 0
+    const held = this.#clusters.trustedPaths(this.#request.limitBytes)
+    const heldParts = held.reduce(
+      (sum, one) => sum + count(`number > 0 AND ${isAtOrBelow}`, one),
+      0,
+    )
+    return this.#hasFiles(1) && (count('number > 0') - heldParts) * partBytes <= inPlaceBytesMax
   }
 
   /** Returns false if nothing has changed, so that the last snapshot is still exact. */
   copyAhead(): boolean {
     this.#retirePacks()
+    // The chunks of a lost pack can only be replaced by the present files.
+    const mayHold = this.#request.isFrequent && !this.#packs.hasLostPacks
+    const needsAll = (!mayHold && this.#clusters.releaseAll()) || this.#isScanOfAllDue()
     for (let count = 0; count < scansMax; count++) {
       const startMs = performance.now()
       if (this.#needsWatch()) {
         this.#watch = this.#newWatch()
         this.#scanAll()
-      } else if (count === 0 && this.#isScanOfAllDue()) this.#scanAll()
+      } else if (count === 0 && needsAll) this.#scanAll()
       else this.#scanChanges()
+      this.#followClusters()
       this.#writer.requireWritten()
       const isReady = performance.now() - startMs < shortScanMs && !this.#needsWatch()
       if (isReady || !this.#hasChanges()) break
@@ -125,12 +148,16 @@ export class Capture implements Disposable {
   copyRest(): string | undefined {
     this.#writer.flushesEarly = false
     this.#isFrozen = true
-    return this.#scanChanges() ? undefined : this.#watch?.failure
+    const reason = this.#scanChanges() ? undefined : this.#watch?.failure
+    this.#followClusters()
+    this.#clusters.makeBases(this.#files)
+    return reason
   }
 
   /** Must be called before the Btrfs snapshot, so that the next scan finds every later change. */
   expectCopy(): void {
     this.#retirePacks()
+    this.#clusters.releaseAll()
     this.#scanOfCopy = this.#newScan({ isOfCopy: true })
     this.#catalog.beginScan()
   }
@@ -139,6 +166,7 @@ export class Capture implements Disposable {
   readCopy(copy: string): void {
     assert(this.#scanOfCopy !== undefined, 'the copy was expected')
     this.#sizes = this.#scanOfCopy.run(join(copy, 'files'))
+    this.#clusters.makeBases(join(copy, 'files'))
     this.#writer.requireWritten()
   }
 
@@ -146,6 +174,9 @@ export class Capture implements Disposable {
     const [catalog, writer] = [this.#catalog, this.#writer]
     const { packsDir, damaged, isFrequent } = this.#request
     const hasChanges = this.#hasChanges()
+    const isExact = this.#isFrozen || !hasChanges || this.#clusters.heldPaths.size === 0
+    assert(isExact, 'new WAL is completed in a pause')
+    this.#clusters.save()
     writer.flushesEarly = true
     if (this.#scanOfCopy === undefined) dropObsoleteChunks(catalog, writer)
     const pages = storePages(catalog, writer)
@@ -154,9 +185,9 @@ export class Capture implements Disposable {
     const isStored = (hash: string) =>
       !hasChanges && !damaged.includes(hash) && renew(join(packsDir, hash))
     const stored = storeRoot(writer, packsDir, content, isFrequent ? isStored : undefined)
-    const open = isFrequent ? { openFiles: [...catalog.paths(openFilesSql)] } : {}
+    const notes = isFrequent ? { openFiles: this.#openFiles(), doubt: this.#clusters.doubt } : {}
     catalog.commit()
-    return { ...stored, ...open, sizes: this.#sizes, copiedBytes: hasChanges ? writer.bytes : 0 }
+    return { ...stored, ...notes, sizes: this.#sizes, copiedBytes: hasChanges ? writer.bytes : 0 }
   }
 
   /** Call it only after `finish`, because the watch has forgotten the changes that it reported. */
@@ -208,15 +239,32 @@ export class Capture implements Disposable {
       this.#scanAll()
       return false
     }
-    this.#newScan({ watch }).runOn(this.#files, selectPaths(this.#catalog, watch.topInode, changes))
+    this.#newScan({ watch, held: this.#clusters.heldPaths }).runOn(
+      this.#files,
+      selectPaths(this.#catalog, watch.topInode, changes),
+    )
     return true
   }
 
   #scanAll(): void {
-    this.#sizes = this.#newScan({ watch: this.#watch }).run(this.#files)
+    const scan = this.#newScan({ watch: this.#watch, held: this.#clusters.heldPaths })
+    this.#sizes = scan.run(this.#files)
   }
 
-  #newScan(options: Pick<ScanOptions, 'watch' | 'isOfCopy'>): Scan {
+  #followClusters(): void {
+    const bytes = Object.values(this.#sizes).reduce((sum, one) => sum + one, 0)
+    if (!this.#clusters.follow(this.#request.limitBytes - bytes, this.#isFrozen)) this.#scanAll()
+  }
+
+  /** PostgreSQL maps none of its tables, and announces each change in its WAL. */
+  #openFiles(): string[] {
+    const held = [...this.#clusters.heldPaths]
+    return [...this.#catalog.paths(openFilesSql)]
+      .filter(path => !held.some(dir => path.startsWith(`${dir}/`)))
+      .slice(0, openFilesMax)
+  }
+
+  #newScan(options: Pick<ScanOptions, 'watch' | 'isOfCopy' | 'held'>): Scan {
     return new Scan({
       catalog: this.#catalog,
       writer: this.#writer,

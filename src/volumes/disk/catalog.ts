@@ -7,6 +7,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type IndexPage, type PackRow, pageNumberOf, parentPathOf } from './format.ts'
 
+export const isControlFile = "path GLOB '/*/global/pg_control'"
+
 const tables = `
 CREATE TABLE IF NOT EXISTS entries (
   path TEXT PRIMARY KEY, parent TEXT, page INTEGER, attributes TEXT, inode INTEGER,
@@ -17,6 +19,8 @@ CREATE INDEX IF NOT EXISTS entries_by_page ON entries (page);
 CREATE INDEX IF NOT EXISTS entries_by_inode ON entries (inode);
 CREATE INDEX IF NOT EXISTS entries_to_read ON entries (must_read, parent, inode)
   WHERE must_read = 1;
+CREATE INDEX IF NOT EXISTS entries_of_postgres ON entries (path) WHERE ${isControlFile};
+CREATE TABLE IF NOT EXISTS base_copies (path TEXT PRIMARY KEY, state TEXT) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS parts (
   path TEXT, number INTEGER, page INTEGER, extents TEXT, hashes BLOB, PRIMARY KEY (path, number)
 );
@@ -30,6 +34,12 @@ INSERT INTO scan SELECT abs(random() >> 12), '', 0, 0 WHERE NOT EXISTS (SELECT 1
 
 /** A condition for the path in the first parameter. `0` is the character after `/`. */
 export const isAtOrBelow = "(path = ?1 OR (path > ?1 || '/' AND path < ?1 || '0'))"
+
+/**
+ * Follows the id of the boot while there are base copies, which differ from their files. Release
+ * 0.9.0 knows nothing of them, and so reads everything as after a reboot, and removes this suffix.
+ */
+const withBaseCopies = ' with base copies'
 
 export interface FilePart {
   readonly extents: string
@@ -113,6 +123,26 @@ export class Catalog implements Disposable {
     }
   }
 
+  /** The sizes of the entries at and below a path, each of which counts as at least one block. */
+  bytesBelow(path: string): number {
+    const bytes = "max(coalesce(attributes ->> 'bytes', 0), 4096)"
+    return this.value(`SELECT total(${bytes}) FROM entries WHERE ${isAtOrBelow}`, path) ?? 0
+  }
+
+  /** The states of the copies of PostgreSQL's directories. Call it before the first scan. */
+  baseCopies(): [path: string, state: string][] {
+    const sql = 'SELECT path, state FROM base_copies, scan WHERE boot = ? ORDER BY path'
+    return this.rows(sql, bootId() + withBaseCopies)
+  }
+
+  /** Call it after the last scan. */
+  putBaseCopies(copies: readonly (readonly [path: string, state: string])[]): void {
+    if (Bun.deepEquals(copies, this.baseCopies())) return
+    this.run('DELETE FROM base_copies')
+    for (const copy of copies) this.run('INSERT INTO base_copies VALUES (?, ?)', ...copy)
+    this.run('UPDATE scan SET boot = ?', bootId() + (copies.length > 0 ? withBaseCopies : ''))
+  }
+
   packs(): PackRow[] {
     return this.#prepare('SELECT id, hash, bytes FROM packs ORDER BY id').all() as PackRow[]
   }
@@ -124,8 +154,8 @@ export class Catalog implements Disposable {
 
   /** The start of the last full scan. Files that have changed since have at least this time. */
   lastScanMs(): number {
-    const sql = 'SELECT wall_ms, uptime_ms FROM scan WHERE boot = ?'
-    const [last] = this.rows<[number, number]>(sql, bootId())
+    const sql = 'SELECT wall_ms, uptime_ms FROM scan WHERE boot IN (?1, ?1 || ?2)'
+    const [last] = this.rows<[number, number]>(sql, bootId(), withBaseCopies)
     // After a reboot, read everything: a power cut can undo writes but keep the files' times.
     if (last === undefined) return 0
     // The clock may have been set back.
@@ -135,7 +165,7 @@ export class Catalog implements Disposable {
 
   /** Changes with each scan of all files. */
   scanId(): string {
-    return this.rows('SELECT seed, boot, wall_ms FROM scan').join()
+    return this.rows('SELECT seed, wall_ms FROM scan').join()
   }
 
   /** Records that a scan of all files begins. */

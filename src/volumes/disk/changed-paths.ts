@@ -25,6 +25,12 @@ export function selectPaths(catalog: Catalog, topInode: number, changes: Changes
   return selection
 }
 
+export function selectionOf(paths: readonly string[]): Selection {
+  const selection: Selection = new Map()
+  for (const path of paths) select(selection, path)
+  return selection
+}
+
 /** Adds a path and its parents. Returns what is selected below it, unless that is everything. */
 function select(top: Selection, path: string): Selection | undefined {
   let selection = top

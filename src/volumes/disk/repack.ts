@@ -14,7 +14,8 @@ const obsoleteBytesMin = 2 * 2 ** 20
 type Use = [pack: number, path: string, part: number, bytes: number]
 
 const usesSql = `SELECT value ->> 1, parts.path, number, sum(value ->> 3)
-  FROM parts, json_each(extents) WHERE value ->> 1 IN (SELECT value FROM json_each(?))
+  FROM parts, json_each(extents)
+  WHERE parts.page NOT IN (SELECT page FROM pages) AND value ->> 1 IN (SELECT value FROM json_each(?))
   GROUP BY 1, 2, 3`
 
 /** Call it before the index is stored. The parts in new packs are marked as changed already. */

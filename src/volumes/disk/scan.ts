@@ -4,7 +4,7 @@ import { fstatSync, readlinkSync, type Stats } from 'node:fs'
 import { FndError, ignoreMissing } from '../../base/errors.ts'
 import type { Catalog, FilePart } from './catalog.ts'
 import type { ChangeWatch } from './change-watch.ts'
-import type { Selection } from './changed-paths.ts'
+import { type Selection, selectionOf } from './changed-paths.ts'
 import {
   type Attributes,
   chunkBytes,
@@ -35,6 +35,23 @@ interface OpenFile {
   readonly path: string
 }
 
+/** The bytes to read of a file. `start` is that of a part. */
+export interface ReadRange {
+  readonly start: number
+  /** That of a part too, unless the rest is dropped. */
+  readonly end: number
+  /** Stores what follows as a hole. Otherwise the catalog keeps what it has there. */
+  readonly dropsRest?: boolean
+}
+
+export interface ReadResult {
+  readonly readBytes: number
+  /** Whether a file continues after the range, and may have changed there. */
+  readonly hasMore: boolean
+}
+
+const wholeFile: ReadRange = { start: 0, end: Infinity }
+
 export interface ScanOptions {
   readonly catalog: Catalog
   readonly writer: PackSink
@@ -46,6 +63,8 @@ export interface ScanOptions {
   readonly sorts?: boolean
   /** Set for a Btrfs snapshot. The caller has begun the scan in the catalog before it was taken. */
   readonly isOfCopy?: boolean
+  /** Directories that stay as the catalog has them. */
+  readonly held?: ReadonlySet<string>
   /** Whether no writer runs during the scan. */
   readonly isFrozen?: boolean
   /** Observes each entry that is visited, and so knows of its later changes. */
@@ -57,7 +76,9 @@ export class Scan {
   readonly #catalog: Catalog
   readonly #walk = new Walk()
   readonly #stamps: Stamps
-  readonly #sinceMs: number
+  #sinceMs: number
+  #range = wholeFile
+  #hasMore = false
   /** Paths that have vanished. They are forgotten last, so that a renamed file finds its chunks. */
   readonly #gone: string[] = []
   #readBytes = 0
@@ -73,6 +94,8 @@ export class Scan {
   run(files: string): Record<string, number> {
     if (!this.#options.isOfCopy) this.#catalog.beginScan()
     this.#visitTop(files, 'all')
+    for (const path of this.#options.held ?? [])
+      this.#walk.count(path, this.#catalog.bytesBelow(path))
     return this.#walk.sizes
   }
 
@@ -82,6 +105,14 @@ export class Scan {
    */
   runOn(files: string, selection: Selection): void {
     this.#visitTop(files, selection)
+  }
+
+  /** Like `runOn`, but it trusts no time without a stamp. */
+  read(files: string, paths: readonly string[], range = wholeFile): ReadResult {
+    this.#sinceMs = 0
+    this.#range = range
+    this.runOn(files, selectionOf(paths))
+    return { readBytes: this.#readBytes, hasMore: this.#hasMore }
   }
 
   #visitTop(files: string, scope: Scope): void {
@@ -125,6 +156,7 @@ export class Scan {
   }
 
   #visit(parent: Handle, path: string, { name, inode, hasChanged, below }: Child): void {
+    if (this.#options.held?.has(path)) return
     using handle = parent.child(name)
     const attributes = handle && attributesOf(handle.stats, parent.pathOf(name))
     // If the name has been replaced since the listing, the next scan finds it as a new one.
@@ -151,17 +183,23 @@ export class Scan {
     if (old !== undefined && this.#stamps.isUnchanged(file)) return mayHaveWriters
     const sql = 'SELECT path FROM entries WHERE inode = ? LIMIT 1'
     const formerPath = old === undefined ? this.#catalog.value<string>(sql, inode) : undefined
-    this.#stamps.record(file, () => {
-      this.#readFile(fd, stats.size, path, formerPath ?? path)
-      return true
-    })
+    const { start, end } = this.#range
+    this.#hasMore ||= end < stats.size
+    const read = () => this.#readFile(fd, stats.size, path, formerPath ?? path)
+    this.#stamps.forget(path)
+    if (start === 0 && end >= stats.size) this.#stamps.record(file, read)
+    else read()
     return mayHaveWriters
   }
 
-  #readFile(fd: number, bytes: number, path: string, formerPath: string): void {
+  #readFile(fd: number, size: number, path: string, formerPath: string): void {
     const catalog = this.#catalog
-    const unseen = new Set(catalog.partNumbersOf(path))
-    for (let offset = nextDataOffset(fd, 0); offset < bytes;) {
+    const range = this.#range
+    const bytes = Math.min(size, range.end)
+    const isKept = (start: number) =>
+      start < size && (start < range.start || (start >= range.end && !range.dropsRest))
+    const unseen = new Set(catalog.partNumbersOf(path).filter(one => !isKept(one * partBytes)))
+    for (let offset = nextDataOffset(fd, range.start); offset < bytes;) {
       const number = Math.floor(offset / partBytes)
       const start = number * partBytes
       const old = catalog.part(formerPath, number)

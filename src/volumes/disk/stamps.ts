@@ -55,11 +55,15 @@ export class Stamps {
     return true
   }
 
-  /** `read` returns whether it has read the whole file. */
-  record(file: VisitedFile, read: () => boolean): void {
-    this.#catalog.run('DELETE FROM stamps WHERE path = ?', file.path)
+  forget(path: string): void {
+    this.#catalog.run('DELETE FROM stamps WHERE path = ?', path)
+  }
+
+  /** `read` must read the whole file. */
+  record(file: VisitedFile, read: () => void): void {
     const condition = this.#prepare(file)
-    if (!read() || condition === undefined) return
+    read()
+    if (condition === undefined) return
     if (condition === '' || isCachedAndClean(file)) this.#put(file, condition)
   }
 

@@ -99,7 +99,7 @@ export class Walk {
 
   /** `path` is empty for the top, which has a directory for each path of the volume. */
   list(dir: Handle, path: string, visit: (entry: Listed) => void, options?: ListOptions): void {
-    const [, top, ...below] = path.split('/')
+    const [, , ...below] = path.split('/')
     if (below.length > depthMax || path.length > pathBytesMax) {
       const detail = `it has a path of more than ${depthMax} levels or ${pathBytesMax} bytes`
       throw new FndError('volume-full', { detail })
@@ -114,6 +114,12 @@ export class Walk {
       visit(entry)
     }
     listDirectory(dir.open(), count, options)
+    this.count(path, bytes)
+  }
+
+  /** Adds to the size of the volume's path that contains `path`. */
+  count(path: string, bytes: number): void {
+    const [, top] = path.split('/')
     if (top === undefined) return
     const key = decodeURIComponent(top)
     this.#sizes.set(key, (this.#sizes.get(key) ?? 0) + bytes)
