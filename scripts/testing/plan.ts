@@ -218,7 +218,14 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'compose/layout',
     'faults/sequences',
   ],
-  volumes: ['volume', 'system/btrfs/', 'system/groups/', 'manual/rescue', 'long/sim'],
+  volumes: [
+    'volume',
+    'system/postgres/',
+    'system/btrfs/',
+    'system/groups/',
+    'manual/rescue',
+    'long/sim',
+  ],
   webhook: ['cluster/webhook', 'recipes/alerts'],
   wire: ['upgrade/promises', 'system/client.'],
 }

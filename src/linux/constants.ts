@@ -108,7 +108,7 @@ export const FS_NOCOMP_FL = 0x400
 export const FS_NOCOW_FL = 0x80_0000
 
 // posix_fadvise(2)
-export const SYNC_FILE_RANGE_WRITE_AND_WAIT = 7
+export const SYNC_FILE_RANGE_WRITE = 2
 export const POSIX_FADV_DONTNEED = 4
 
 // ioctl_tty(2)

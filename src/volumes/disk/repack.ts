@@ -15,7 +15,8 @@ type Use = [pack: number, path: string, part: number, bytes: number]
 
 const usesSql = `SELECT value ->> 1, parts.path, number, sum(value ->> 3)
   FROM parts, json_each(extents)
-  WHERE parts.page NOT IN (SELECT page FROM pages) AND value ->> 1 IN (SELECT value FROM json_each(?))
+  WHERE parts.page NOT IN (SELECT page FROM pages)
+    AND value ->> 1 IN (SELECT value FROM json_each(?))
   GROUP BY 1, 2, 3`
 
 /** Call it before the index is stored. The parts in new packs are marked as changed already. */

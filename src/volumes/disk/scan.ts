@@ -187,7 +187,8 @@ export class Scan {
     this.#hasMore ||= end < stats.size
     const read = () => this.#readFile(fd, stats.size, path, formerPath ?? path)
     this.#stamps.forget(path)
-    if (start === 0 && end >= stats.size) this.#stamps.record(file, read)
+    // The live file may have changed since its Btrfs snapshot, within the same tick.
+    if (start === 0 && end >= stats.size && !this.#options.isOfCopy) this.#stamps.record(file, read)
     else read()
     return mayHaveWriters
   }

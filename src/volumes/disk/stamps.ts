@@ -80,7 +80,7 @@ export class Stamps {
     if (!mayHaveWriters) return ''
     // A frozen process is in no system call and no page fault, but a direct write may be under way.
     if (this.#isFrozen) return isClean(fd) ? whileCached : undefined
-    if (restedMs > writeMsMax) return writeBack(fd) ? '' : undefined
+    if (restedMs > writeMsMax) return writeBack(fd) && !cachedBytesOf(fd)?.dirty ? '' : undefined
     // This lets the pause find the pages clean.
     if ((cachedBytesOf(fd)?.dirty ?? 0) <= flushedBytesMax) writeBack(fd)
     return undefined

@@ -21,7 +21,7 @@ import {
   S_IFREG,
   SEEK_DATA,
   STATX_BASIC_STATS,
-  SYNC_FILE_RANGE_WRITE_AND_WAIT,
+  SYNC_FILE_RANGE_WRITE,
 } from '../../linux/constants.ts'
 import { fileSyscall } from '../../linux/libc.ts'
 import { isOnBtrfs } from '../../store/disk/btrfs.ts'
@@ -159,9 +159,12 @@ export function cachedBytesOf(fd: number, bytes = 0): { all: number; dirty: numb
   return { all: Number(cacheStatus[2]) * pageSize(), dirty: Number(cacheStatus[3]) * pageSize() }
 }
 
-/** Makes a file's pages clean. Unlike `fsync`, it commits no journal and flushes no disk. */
+/**
+ * Starts to write a file's dirty pages, which makes them clean. It must not wait for them: the
+ * kernel would then hide an error of the disk from an app that opens the file later to flush it.
+ */
 export function writeBack(fd: number): boolean {
-  return fileSyscall('sync_file_range', fd, 0, 0, SYNC_FILE_RANGE_WRITE_AND_WAIT) === 0
+  return fileSyscall('sync_file_range', fd, 0, 0, SYNC_FILE_RANGE_WRITE) === 0
 }
 
 /** The kernel refuses a read lease while a file has writers, and to all but its owner and root. */

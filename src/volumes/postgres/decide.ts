@@ -1,6 +1,6 @@
 /**
  * Whether a snapshot may add only new WAL to its copy of a PostgreSQL data directory, and when that
- * copy must be renewed. Pure. docs/decisions/0060-postgres-wal.md has the reason for each doubt.
+ * copy must be renewed. Pure. docs/decisions/0057-postgres-wal.md has the reason for each doubt.
  */
 import { type Control, segmentOf } from './formats.ts'
 

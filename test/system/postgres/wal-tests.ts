@@ -173,7 +173,7 @@ export function testWal(version: Version, launch: Launch): void {
     expect(await volume.recover(count, 'pg', ...settings)).toBe(await server.sql(count))
   })
 
-  test('the WAL alone brings back each kind of change, in two clusters and beside uploads', async () => {
+  test('the WAL brings back each kind of change, in two clusters and beside uploads', async () => {
     await using volume = new SavedVolume(version, launch)
     const archive = ['archive_mode=on', 'archive_command=true', 'wal_keep_size=4']
     const [server, other] = [await start(volume, 'pg', ...archive), await start(volume, 'other')]
