@@ -45,7 +45,11 @@ export function findRegressions(
       return { service, text: error, hint, graceMs }
     }
     const wasBroken = isTrouble(old) || old.state === 'starting' || old.state === 'unknown'
-    const didWork = changedIds.includes(service.fn_id) ? !wasBroken : old.state === 'up'
+    const isChanged = changedIds.includes(service.fn_id)
+    // A start that follows no crash has another cause, such as a node that stops or drains.
+    if (!isChanged && service.state === 'starting' && !/\bexited with\b/.test(service.reason))
+      return []
+    const didWork = isChanged ? !wasBroken : old.state === 'up'
     if (!didWork || (service.is_settled && !isTrouble(service))) return []
     const troubleMs = errorGraceMs + Math.min(tookMs, restartPauseMsMax)
     const graceMs = isTrouble(service) ? troubleMs : startGraceMs
