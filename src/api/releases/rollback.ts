@@ -14,7 +14,7 @@ import { nothingBeforeText } from '../../model/releases/text.ts'
 import { restoringSetting } from '../../model/settings/settings.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
-import type { RollbackInput } from '../../wire/deploys.ts'
+import type { ProjectChange, RollbackInput } from '../../wire/deploys.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import type { WantedFilesDeps } from '../deploy/wanted-files.ts'
 import type { SecretsDeps } from '../projects/secrets.ts'
@@ -116,9 +116,14 @@ function findTarget(deps: Deps, app: App, releases: readonly Release[]): Target 
     })
     if (goesForward || content.fns.length === 0) continue
     const plan = new RollbackPlan(deps, app, release.number, content)
-    if (plan.commands.length > 0) return { release, plan }
+    if (plan.changes.some(hasEffect)) return { release, plan }
   }
   return undefined
+}
+
+/** An update without details concerns only markers, such as those that a newer client adds. */
+function hasEffect({ action, details }: ProjectChange): boolean {
+  return action === 'update' ? details.length > 0 : action !== 'keep'
 }
 
 function namedTarget(deps: Deps, app: App, releases: readonly Release[], to: number): Target {

@@ -64,6 +64,15 @@ async function run(line: string, code = 0, token = fnd.root): Promise<string> {
   return result.stderr + result.stdout
 }
 
+test('a rollback passes over a release that has only added a marker', async () => {
+  const { deploy, images } = appNamed('marked')
+  await deploy({ web: {} })
+  await deploy({ web: { image: 'a:2' } })
+  await deploy({ web: { image: 'a:2', annotations: { 'fnd-deploy/triggers': 'web' } } })
+  await run('rollback marked --yes')
+  expect(await images()).toEqual(['web a:1'])
+})
+
 test('each rollback goes one release back, and skips those that changed nothing', async () => {
   const { deploy, images, records, fns } = appNamed('steps')
   const token = await fnd.token('steps-ci', 'deploy', 'steps')
