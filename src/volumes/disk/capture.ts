@@ -271,6 +271,7 @@ export class Capture implements Disposable {
       retired: this.#packs.retired,
       readBytesMax: readBytesMaxOf(this.#request.limitBytes),
       isFrozen: this.#isFrozen,
+      skipsStaleLogs: this.#request.isFrequent,
       ...options,
     })
   }

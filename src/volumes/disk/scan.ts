@@ -2,6 +2,7 @@
 
 import { fstatSync, readlinkSync, type Stats } from 'node:fs'
 import { FndError, ignoreMissing } from '../../base/errors.ts'
+import { usedLogBytes } from '../snapshots/sqlite-log.ts'
 import type { Catalog, FilePart } from './catalog.ts'
 import type { ChangeWatch } from './change-watch.ts'
 import { type Selection, selectionOf } from './changed-paths.ts'
@@ -65,6 +66,8 @@ export interface ScanOptions {
   readonly isOfCopy?: boolean
   /** Directories that stay as the catalog has them. */
   readonly held?: ReadonlySet<string>
+  /** Whether the stale end of SQLite's logs may stay as the catalog has it. */
+  readonly skipsStaleLogs?: boolean | undefined
   /** Whether no writer runs during the scan. */
   readonly isFrozen?: boolean
   /** Observes each entry that is visited, and so knows of its later changes. */
@@ -183,9 +186,10 @@ export class Scan {
     if (old !== undefined && this.#stamps.isUnchanged(file)) return mayHaveWriters
     const sql = 'SELECT path FROM entries WHERE inode = ? LIMIT 1'
     const formerPath = old === undefined ? this.#catalog.value<string>(sql, inode) : undefined
-    const { start, end } = this.#range
-    this.#hasMore ||= end < stats.size
-    const read = () => this.#readFile(fd, stats.size, path, formerPath ?? path)
+    this.#hasMore ||= this.#range.end < stats.size
+    const range = this.#rangeOf(file, old)
+    const { start, end } = range
+    const read = () => this.#readFile({ fd, path }, stats.size, range, formerPath ?? path)
     this.#stamps.forget(path)
     // The live file may have changed since its Btrfs snapshot, within the same tick.
     if (start === 0 && end >= stats.size && !this.#options.isOfCopy) this.#stamps.record(file, read)
@@ -193,9 +197,17 @@ export class Scan {
     return mayHaveWriters
   }
 
-  #readFile(fd: number, size: number, path: string, formerPath: string): void {
+  /** A file with writers is visited again, so the next exact snapshot reads what is left out. */
+  #rangeOf({ fd, path, stats, mayHaveWriters }: VisitedFile, old: string | undefined): ReadRange {
+    const { skipsStaleLogs, retired } = this.#options
+    const isLog = skipsStaleLogs && mayHaveWriters && path.endsWith('-wal')
+    if (!isLog || this.#range !== wholeFile || retired.size > 0) return this.#range
+    const hasSameSize = old !== undefined && JSON.parse(old).bytes === stats.size
+    return hasSameSize ? { start: 0, end: usedLogBytes(fd, stats.size) } : wholeFile
+  }
+
+  #readFile({ fd, path }: OpenFile, size: number, range: ReadRange, formerPath: string): void {
     const catalog = this.#catalog
-    const range = this.#range
     const bytes = Math.min(size, range.end)
     const isKept = (start: number) =>
       start < size && (start < range.start || (start >= range.end && !range.dropsRest))
