@@ -9,6 +9,8 @@ export const inEveryRun: Readonly<Record<string, readonly string[]>> = {
   'an upgrade from the last release': ['test/system/upgrade/last-release.test.ts'],
   'closed defaults': ['shared/faults/closed', 'shared/faults/closed/open-host'],
   'handlers and their processes': ['shared/faults/handlers'],
+  'data that is kept': ['shared/faults/kept'],
+  'releases and rollbacks': ['shared/faults/undo'],
   'the sandbox': ['test/system/functions/hostile.test.ts'],
   'the firewall': ['test/system/network/udp.test.ts', 'test/system/closed/host.test.ts'],
   'containers with volumes': ['test/system/docker/service-volumes.test.ts'],

@@ -112,11 +112,8 @@ export async function restoreApp(
   const losses = [...describeLosses(saved, present), ...describeSecrets(planned)]
   if (losses.length > 0) {
     const heading = `The restore of the backup from ${createdAt} stops ${name} on ${client.url}, and:`
-    terminal.note(
-      [heading, ...losses.map(line => `- ${line}`), ...adviseOnKept(planned, volumes > 0)].join(
-        '\n',
-      ),
-    )
+    const advice = adviseOnKept(planned, volumes > 0)
+    terminal.note([heading, ...losses.map(line => `- ${line}`), ...advice].join('\n'))
     if (!flags.yes) await confirmLoss(terminal, 'restore', name)
   }
 
