@@ -46,9 +46,9 @@ export interface CaptureRequest {
 }
 
 export interface Captured extends Pick<StoredSnapshot, 'root' | 'packs' | 'sizes' | 'copiedBytes'> {
-  /** Of a frequent snapshot: some of the files that may be mapped, by their paths in the index. */
+  /** A frequent snapshot lists some of the files that may be mapped, by their indexed paths. */
   readonly openFiles?: readonly string[]
-  /** Of a frequent snapshot: why it has copied all files of a PostgreSQL server. */
+  /** Why a frequent snapshot has copied all files of a PostgreSQL server. */
   readonly doubt?: string | undefined
 }
 

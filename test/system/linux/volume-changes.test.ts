@@ -56,7 +56,8 @@ test.each([
   'files are watched on %s, and no change is missed',
   async (_, mount, wrapper) => {
     expect(await runOn(mount, wrapper, '-e', oneChange())).toBe('watched')
-    await runOn(mount, wrapper, 'test', '--timeout=60000', './test/volumes/changes.test.ts')
+    const files = ['changes', 'open-files'].map(name => `./test/volumes/${name}.test.ts`)
+    await runOn(mount, wrapper, 'test', '--timeout=60000', ...files)
   },
   600_000,
 )

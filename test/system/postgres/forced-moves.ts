@@ -89,7 +89,7 @@ const postgresVariants = [
 
 interface App {
   readonly name: string
-  /** Of PostgreSQL. */
+  /** The address of PostgreSQL. */
   readonly url?: string
   /** When each row was acknowledged since the last move, by its id. */
   readonly acknowledged: Map<number, number>

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
 import { removeTree } from '../../../src/exec/files/remove-tree.ts'
+import { makeSubvolume } from '../../../src/volumes/disk/btrfs.ts'
 import {
   Capture,
   type Captured,
@@ -27,15 +28,19 @@ const templates = scratchDir()
 chownSync(templates, nobody, nobody)
 
 export class SavedVolume implements AsyncDisposable {
-  readonly dir = mkdtempSync(join(tmpdir(), 'fnd-pg-'))
-  readonly data = join(this.dir, 'home/files/data')
-  readonly packsDir = join(this.dir, 'packs')
+  readonly dir: string
+  readonly data: string
+  readonly packsDir: string
   readonly #version: Version
   readonly #launch: Launch
   readonly #servers: Server[] = []
   #watch: KeptWatch | undefined
 
-  constructor(version: Version, launch: Launch) {
+  constructor(version: Version, launch: Launch, parent = tmpdir()) {
+    this.dir = mkdtempSync(join(parent, 'fnd-pg-'))
+    this.data = join(this.dir, 'home/files/data')
+    this.packsDir = join(this.dir, 'packs')
+    makeSubvolume(join(this.dir, 'home'), this.dir)
     this.#version = version
     this.#launch = launch
     for (const dir of [this.data, this.packsDir]) mkdirSync(dir, { recursive: true })
@@ -69,13 +74,18 @@ export class SavedVolume implements AsyncDisposable {
     return { ...captured, isFull }
   }
 
+  beginCapture(options: Partial<CaptureRequest> = {}): Capture {
+    const { dir, packsDir } = this
+    const dirs = { dir: join(dir, 'home'), packsDir, draftsDir: join(dir, 'drafts') }
+    const defaults = { damaged: [], limitBytes: 2 ** 33, compacts: false, watchedFilesMin: 2000 }
+    return new Capture({ ...dirs, ...defaults, isFrequent: true, ...options })
+  }
+
   async save(
     { beforePause, ...options }: SnapshotOptions = {},
     whileFrozen?: (captured: Captured) => Promise<void>,
   ): Promise<Captured> {
-    const dirs = { dir: join(this.dir, 'home'), packsDir: this.packsDir }
-    const defaults = { damaged: [], limitBytes: 2 ** 33, compacts: false, watchedFilesMin: 2000 }
-    using capture = new Capture({ ...dirs, ...defaults, isFrequent: true, ...options })
+    using capture = this.beginCapture(options)
     if (this.#watch !== undefined) capture.resume(this.#watch)
     this.#watch = undefined
     capture.copyAhead()
