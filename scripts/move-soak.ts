@@ -21,12 +21,12 @@ await moves.deploy(Number(values.sqlite), Number(values.postgres))
 while (total.databases < Number(values.moves) && Date.now() < endMs) {
   // The longer rounds write enough WAL for a renewal of PostgreSQL's copy.
   const writeMs = 3000 + 25_000 * Math.random() ** 2
-  const { databases, volumes, keptRows, mostLostS } = await moves.loseHome(writeMs)
+  const { databases, volumes, keptRows, lostS } = await moves.loseHome(writeMs)
   total.databases += databases
   total.volumes += volumes
   console.log(
     `ok: ${total.databases} moves of a database, and ${total.volumes} of a volume; after ` +
-      `${(writeMs / 1000).toFixed(1)} s of writes, ${keptRows} rows were kept, and at most ` +
-      `${mostLostS.toFixed(1)} s lost`,
+      `${(writeMs / 1000).toFixed(1)} s of writes, ${keptRows} rows were kept; seconds lost: ` +
+      lostS.map(Math.round).join(' '),
   )
 }

@@ -102,7 +102,8 @@ export interface Round {
   readonly databases: number
   /** The rows that were written since the last move, and have survived this one. */
   readonly keptRows: number
-  readonly mostLostS: number
+  /** The seconds of writes that each database has lost, in ascending order. */
+  readonly lostS: readonly number[]
 }
 
 export class ForcedMoves implements AsyncDisposable {
@@ -176,7 +177,7 @@ export class ForcedMoves implements AsyncDisposable {
       volumes: volumes.length,
       databases: this.#apps.length,
       keptRows: this.#apps.reduce((sum, app, at) => sum + app.count - (countsBefore[at] ?? 0), 0),
-      mostLostS: Math.max(...lostMs) / 1000,
+      lostS: lostMs.map(ms => ms / 1000).sort((a, b) => a - b),
     }
   }
 
