@@ -206,7 +206,7 @@ export function filesAfterFailure(
   return [...former.filter(goesBack), ...wanted.filter(one => !goesBack(one))]
 }
 
-/** Replaces any earlier request, which must not restart a service on the files of a later deploy. */
+/** Replaces any earlier request, which must not restart a service on a later deploy's files. */
 export function withRestart(
   wanted: WantedFiles,
   restart: RestartRequest | undefined,

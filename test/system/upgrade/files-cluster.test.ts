@@ -9,7 +9,7 @@ import { SharedFolderStack } from '../compose/shared-folder.ts'
 import { startDaemons } from '../docker/cluster.ts'
 import { binaryOf, lastRelease } from './releases.ts'
 
-test('a rollback restarts what shares a folder, in a mixed cluster and without its home', async () => {
+test('a rollback restarts what shares a folder, with mixed nodes or without its home', async () => {
   await using resources = new AsyncDisposableStack()
   const released = await binaryOf(lastRelease)
   const [daemon] = await startDaemons(resources, 1)

@@ -116,7 +116,7 @@ function apply(model: Model, action: SingleAction): Outcome[] {
     case 'restore':
     case 'snapshot':
     case 'restore-snapshot':
-      return saveOrRestore(model, action.kind, action.number)
+      return saveOrRestore(model, action.kind)
     default:
       return changeNodes(model, action)
   }
@@ -156,7 +156,7 @@ function changeProcesses(model: Model, kind: string, target: Target): Outcome[] 
   return fails ? [] : [{ model, codes: [0], kept }]
 }
 
-function saveOrRestore(model: Model, kind: string, number: number): Outcome[] {
+function saveOrRestore(model: Model, kind: string): Outcome[] {
   const { app, secrets, stopped, data, backup, snapshot } = model
   const untouched: Outcome = { model, codes: [0], kept: namesOf(model) }
   if (kind === 'snapshot') {
@@ -174,7 +174,7 @@ function saveOrRestore(model: Model, kind: string, number: number): Outcome[] {
   if (backup === undefined) return []
   const saved = structuredClone(backup)
   for (const [name, one] of Object.entries(saved.app.services))
-    store(model, name, { ...one, version: number })
+    store(model, name, { ...one, version: ++model.lastVersion })
   const services = Object.entries(app.services).filter(([name]) => name in saved.app.services)
   Object.assign(model, saved, { canary: undefined })
   model.app.services = Object.fromEntries(services)

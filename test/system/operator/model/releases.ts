@@ -78,11 +78,12 @@ function isSpecified(model: Model, { source, edit, flag, interrupt }: Deploy): b
 }
 
 /** A changed database goes first, then the job, and then the rest with what `--prune` removes. */
-function runStages(model: Model, { source, flaw, flag, interrupt, number }: Deploy) {
+function runStages(model: Model, { source, flaw, flag, interrupt }: Deploy) {
   const { app, versions } = model
   const isCompose = model.workload === 'compose'
   if (flaw === 'build' || flaw === 'secret') return { isDone: false, hasJob: false }
-  const plain = { version: number, release: 1, files: source.files, config: 0, isBroken: false }
+  const version = ++model.lastVersion
+  const plain = { version, release: 1, files: source.files, config: 0, isBroken: false }
   app.port = source.port
   store(model, 'db', { ...plain, release: source.db, files: 0 })
 
@@ -97,7 +98,7 @@ function runStages(model: Model, { source, flaw, flag, interrupt, number }: Depl
   const web = { ...plain, release: source.web, config, isBroken: source.failsAt === 'start' }
   app.host = source.host
   if (flag === '--traffic=50%') {
-    versions[number] = { service: web }
+    versions[version] = { service: web }
     model.canary = web
     return { isDone: true, hasJob }
   }

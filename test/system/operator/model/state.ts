@@ -2,7 +2,7 @@
 import type { Setup } from '../steps.ts'
 
 export interface Service {
-  /** The number of the step that has created this version. */
+  /** A later version has a higher number. */
   version: number
   release: number
   files: number
@@ -55,6 +55,7 @@ export interface Model extends Setup, Contents {
   /** The position of each release whose number the operator has seen in `fnd versions`. */
   numbers: Record<number, number>
   deploys: number
+  lastVersion: number
   /** A deploy has failed since the last release or rollback. */
   hasFailed?: boolean
   /** The versions of `web`, for its own rollback. */
@@ -91,7 +92,7 @@ export interface Outcome {
 export function emptyModel(setup: Setup, oldNodes: number): Model {
   const app = { services: {}, config: 0, files: 0, host: 0, port: 0 }
   const contents = { app, secrets: { app: 0, web: 0 }, data: { rows: [], uploads: [] } }
-  const history = { releases: [], numbers: {}, deploys: 0, versions: {} }
+  const history = { releases: [], numbers: {}, deploys: 0, lastVersion: 0, versions: {} }
   return { ...setup, ...contents, ...history, stopped: [], oldNodes, killed: [] }
 }
 
