@@ -16,7 +16,7 @@ const db = '  db: {code: f.js}\n'
 
 test('a project must have the services that it depends on', async () => {
   using work = new InProcessWorkspace(server, projectOf('typo', 'depends_on: [bd]', db))
-  expect(await work.fails(deploy)).toMatch(/^2 error: \S*app.yaml: web depends on bd, but/)
+  expect(await work.fails(deploy)).toMatch(/^2 error: \S*app.yaml:3: web depends on bd, but/)
   work.write(projectOf('typo', 'depends_on: [db]', db))
   await work.ok(deploy)
   work.write(projectOf('typo', 'depends_on: [db]'))

@@ -9,13 +9,13 @@ import {
   type Request,
   scriptNameOf,
   selectsPackages,
-} from '../../exec/service/package-manager/arguments.ts'
+} from '../../base/packages/arguments.ts'
 import {
   declaredWorkspaceAt,
   dependsOn,
   type Package,
   selectedPackages,
-} from '../../exec/service/package-manager/workspaces.ts'
+} from '../../base/packages/workspaces.ts'
 import { manifestOf } from '../trace/package-json.ts'
 
 export interface Workspace {

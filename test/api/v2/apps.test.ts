@@ -56,7 +56,12 @@ describe('POST /v2/apps refuses', () => {
     ['a number in config', { name: 'n', config: { a: 1 } }, 400, 'Invalid JSON'],
     ['a time that is none', { name: 'n', created_at: 'yesterday' }, 400, 'Invalid JSON'],
     ['a byte order mark', '\ufeff{"name":"n"}', 400, 'Invalid JSON'],
-    ['nesting without end', `{"x":${'['.repeat(100_000)}`, 400, 'Invalid JSON'],
+    [
+      'nesting without end',
+      `{"x":${'['.repeat(100_000)}`,
+      400,
+      'Invalid JSON: it is nested more than 500 levels deep',
+    ],
   ]
   for (const [what, body, status, message] of cases) {
     test(what, async () => {

@@ -378,7 +378,14 @@ function asImageService(fn: Fn): Fn {
 
 for (const setting of flagSettings) {
   const { valid = [], invalid = [] } = samples[setting.name] ?? {}
-  const asStored = needsImageService.includes(setting.name) ? asImageService : (fn: Fn) => fn
+  const asStored = (fn: Fn): Fn => {
+    if (setting.name === 'keep-container')
+      return asImageService({
+        ...fn,
+        annotations: { ...fn.annotations, 'fnd.io/any-port': 'true' },
+      })
+    return needsImageService.includes(setting.name) ? asImageService(fn) : fn
+  }
 
   describe(setting.name, () => {
     test.each(valid.map(sample => [...sample]))('%s is stored alike', (text, stored) => {

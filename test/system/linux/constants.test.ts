@@ -46,7 +46,7 @@ test('the constants have the values of the headers', () => {
 })
 
 test('the constants of nftables have the values of the headers', () => {
-  const parts = ['nfnetlink', 'nfnetlink_queue', 'nf_tables', 'nf_tables_compat']
+  const parts = ['nfnetlink', 'nfnetlink_log', 'nfnetlink_queue', 'nf_tables', 'nf_tables_compat']
   const headers = ['netlink', 'netfilter', ...parts.map(one => `netfilter/${one}`)]
   expect(
     compare(

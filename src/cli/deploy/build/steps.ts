@@ -1,6 +1,7 @@
 /** Decides which commands `--build` runs for a package, and in which order. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import { inOrder, type Package } from '../../../base/packages/workspaces.ts'
 import { procfileOf } from '../../../bundler/procfile.ts'
 import {
   lockFiles,
@@ -12,7 +13,6 @@ import {
   workspaceRootOf,
 } from '../../../bundler/service/workspace.ts'
 import { manifestOf } from '../../../bundler/trace/package-json.ts'
-import { inOrder, type Package } from '../../../exec/service/package-manager/workspaces.ts'
 
 type Command = readonly [string, ...string[]]
 

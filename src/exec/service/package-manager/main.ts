@@ -5,7 +5,6 @@
  */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { npmVariables } from '../../../model/manifests/service.ts'
 import {
   isExec,
   parseArguments,
@@ -13,8 +12,15 @@ import {
   type Request,
   selectsPackages,
   targetOf,
-} from './arguments.ts'
-import { inOrder, type Package, packageAt, selectedPackages, upFrom } from './workspaces.ts'
+} from '../../../base/packages/arguments.ts'
+import {
+  inOrder,
+  type Package,
+  packageAt,
+  selectedPackages,
+  upFrom,
+} from '../../../base/packages/workspaces.ts'
+import { npmVariables } from '../../../model/manifests/service.ts'
 
 function commandOf(request: Request): string {
   const { tool, options, words } = request

@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, posix, resolve, sep } from 'node:path'
-import { lenientTextOf } from '../../../base/text.ts'
+import { lenientTextOf } from '../text.ts'
 import { Refusal, type Request } from './arguments.ts'
 
 export interface Package {
