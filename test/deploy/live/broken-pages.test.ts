@@ -68,11 +68,13 @@ test('a command fails if it breaks another service of the app', async () => {
     function read() {
       try { return require('fs').readFileSync('data/word') } catch { return 'old' }
     }`
-  const ask = `require('net').connect(7000, 'db').on('error', () => response.writeHead(503).end())
+  // Without root, services have no host names.
+  const ask = `require('net').connect(...process.env.DB.split(':').reverse())
+    .on('error', () => response.writeHead(503).end())
     .on('data', word => response.writeHead(String(word) === 'new' ? 200 : 500).end(word))`
   const services = {
     db: { code: 'db', start: 'bun a.js', tcp: [7000], volumes: ['data'], memory: 128 },
-    web: { code: 'front', memory: 128 },
+    web: { code: 'front', memory: 128, config: { DB: `$\{tcp:db:7000}` } },
   }
   work.write({
     'pair/app.yaml': JSON.stringify({ name: 'pair', services }),
