@@ -90,6 +90,7 @@ export class Session {
   /** Leaves out the warnings that the user has already confirmed. */
   showNotice({ code, message }: ReceivedNotice): void {
     if (code === 'database-restarts' && !this.flags.watch) this.#restarts.show(message)
+    else if (code === 'setting-inherited') this.noteOnce(message)
     else
       for (const line of this.discards.withoutShown(message.split('\n'))) this.terminal.note(line)
   }

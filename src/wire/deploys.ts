@@ -164,6 +164,12 @@ const projectBody = wireObject(
         },
       ),
     ),
+    all_names: t.Optional(
+      t.Array(t.String(), {
+        description:
+          'For one part of a deploy: all functions of the project, which shows what it renames.',
+      }),
+    ),
     service_names: t.Optional(
       t.Array(t.String(), {
         maxItems: 1000,

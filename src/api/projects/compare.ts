@@ -21,6 +21,7 @@ import {
   deployedSecretsKey,
   digestSetting,
   invokeKeySetting,
+  jwtKeySetting,
   privateSetting,
 } from '../../model/settings/settings.ts'
 import { imageVolumesSetting } from '../../model/volumes/volume-settings.ts'
@@ -134,6 +135,7 @@ const unprunable = [
   digestSetting,
   layersSetting,
   invokeKeySetting,
+  jwtKeySetting,
   privateSetting,
   tcpOnlySetting,
   pausedSetting,

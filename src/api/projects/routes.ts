@@ -31,6 +31,7 @@ import { checkNames, checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
 import { checkClient, withUnknownSettings } from './older-clients.ts'
 import { invalid, Plan } from './plan.ts'
+import { withInheritances } from './renames.ts'
 import { checkRequired, warnOfRequired } from './required.ts'
 import { type RuntimeDeps, withRuntimes } from './runtimes.ts'
 import { runTrialStarts } from './trial-starts.ts'
@@ -140,7 +141,7 @@ export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Draft>
   )
   const findStored = (name: string) => findFn(deps, input.name, name)
   const completed = completeForOlderClient(deps, { ...input, functions }, findStored)
-  const [whole, choices] = await withRuntimes(deps, completed, findStored)
+  const [whole, choices] = await withRuntimes(deps, withInheritances(deps, completed), findStored)
   await yieldIfLarge(functions)
   const draft = new Plan(deps, whole)
   checkOrder(deps, draft)

@@ -1,12 +1,18 @@
 /** Computes the commands that take an app to one of its releases, and a readable list of them. */
 
 import { FndError } from '../../base/errors.ts'
+import {
+  findInheritances,
+  type Inheritance,
+  settingsKeptFrom,
+  withTriggers,
+} from '../../model/deploys/renames.ts'
 import { areSame, includesAll } from '../../model/named-volumes/wanted-files.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { asReleased, type ReleaseContent, type ReleasedFn } from '../../model/releases/release.ts'
 import { whyKept } from '../../model/releases/rollback.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
-import { isScheduleKey, withPause } from '../../model/schedules/schedule.ts'
+import { isScheduleKey, replacingSchedule } from '../../model/schedules/schedule.ts'
 import { finishedMarker } from '../../model/services/finished.ts'
 import { layoutSetting } from '../../model/volumes/volume-settings.ts'
 import type { FnPatch, ObjectCommand } from '../../store/state/commands.ts'
@@ -32,6 +38,8 @@ export class RollbackPlan {
   readonly changes: ProjectChange[] = []
   /** The risks that the user should accept beforehand. */
   readonly warnings: string[] = []
+  /** A line for each setting that differs from the release, and that no rollback may change. */
+  readonly keptSettings: string[] = []
   /** Removals come first, so that addresses and volumes can move between functions. */
   readonly commands: readonly ObjectCommand[]
   readonly #deps: Deps
@@ -48,28 +56,55 @@ export class RollbackPlan {
     this.#secrets = new RollbackSecrets(deps, app, number)
     const stored = new Map(deps.state.fns({ appId: app.id }, everyRow).map(fn => [fn.name, fn]))
     const names = new Set(release.fns.map(({ fn }) => fn.name))
+    const triggers = deps.state.triggers({ appId: app.id }, everyRow)
+    const inheritances = findInheritances(
+      withTriggers([...stored.values()], triggers),
+      withTriggers(
+        release.fns.map(({ fn }) => fn),
+        release.triggers,
+      ),
+    )
     this.#planApp(release.app)
+    this.#report('keep', [], this.#secrets.describeKept())
     for (const fn of stored.values()) if (!names.has(fn.name)) this.#removeFn(fn, number)
     // The functions that the app will have, by their IDs in the release.
     const fns = new Map<string, Fn>()
-    for (const wanted of release.fns) {
-      const now = stored.get(wanted.fn.name)
-      fns.set(wanted.fn.id, now ?? this.#recreateFn(wanted))
+    for (const released of release.fns) {
+      const { id, name } = released.fn
+      const [now, inheritance] = [stored.get(name), inheritances.get(name)]
+      const wanted = { ...released, fn: this.#withKept(released.fn, now, inheritance) }
+      const fn = now ?? this.#recreateFn(wanted)
       if (now !== undefined) this.#planFn(wanted, now)
+      // A function that has run all along has secrets of its own.
+      const formers = now
+        ? []
+        : (inheritance?.formers ?? []).flatMap(one => stored.get(one.name) ?? [])
+      const { commands, notes } = this.#secrets.planKept(fn, formers, this.#writes)
+      this.#writes.push(...commands)
+      this.#report('keep', [name], notes)
+      fns.set(id, fn)
     }
-    this.#planTriggers(release.triggers, fns)
+    this.#planTriggers(release.triggers, triggers, fns)
     this.#planFiles(release.files)
-    for (const name of ['', ...names])
-      for (const secret of this.#secrets.changedByHand(name))
-        this.#report('keep', name ? [name] : [], [
-          `secret ${secret} stays, because it was changed by hand`,
-        ])
     this.commands = [...this.#removals, ...this.#writes]
   }
 
   #report(action: ProjectChange['action'], names: readonly string[], details: string[]): void {
     const kind = names.length === 0 ? 'app' : names.length === 1 ? 'function' : 'trigger'
-    this.changes.push({ action, kind, name: [this.#app.name, ...names].join('/'), details })
+    const name = [this.#app.name, ...names].join('/')
+    if (action !== 'keep') this.changes.push({ action, kind, name, details })
+    else for (const line of details) this.changes.push({ action, kind, name, details: [line] })
+  }
+
+  /** Adds the protections that a removed function had last, and those of the ones it replaces. */
+  #withKept(fn: Fn, now: Fn | undefined, inheritance: Inheritance | undefined): Fn {
+    const { appId, name, annotations } = fn
+    const last = now ? undefined : this.#deps.state.lastReleasedFn(appId, name)
+    const own = last ? settingsKeptFrom(last.annotations, annotations) : {}
+    for (const key of Object.keys(own))
+      if (!inheritance?.notes.has(key)) this.#keepSetting([name], key, whyKept(key, own[key]) ?? '')
+    this.#report('keep', [name], [...(inheritance?.notes.values() ?? [])])
+    return { ...fn, annotations: { ...annotations, ...own, ...inheritance?.annotations } }
   }
 
   /** Returns the patch that gives `now` the wanted annotations, except for those that stay. */
@@ -78,14 +113,20 @@ export class RollbackPlan {
     const entries = differingKeys(wanted, present).flatMap((key): [string, string][] => {
       const reason = whyKept(key, present[key])
       if (reason !== undefined) {
-        this.#report('keep', names, [`${key.replace('fnd.io/', '')} stays, because ${reason}`])
+        this.#keepSetting(names, key, reason)
         return []
       }
       const value = Object.hasOwn(wanted, key) ? wanted[key] : undefined
       if (value === undefined || !isScheduleKey(key)) return [[key, value ?? '""']]
-      return [[key, withPause(value, JSON.parse(now.annotations[key] ?? '{}').paused === true)]]
+      return [[key, replacingSchedule(value, now.annotations[key])]]
     })
     return Object.fromEntries(entries)
+  }
+
+  #keepSetting(names: string[], key: string, reason: string): void {
+    const line = `${key.replace('fnd.io/', '')} stays, because ${reason}`
+    this.keptSettings.push(`${[this.#app.name, ...names].join('/')}: ${line}`)
+    this.#report('keep', names, [line])
   }
 
   #planApp(wanted: App): void {
@@ -166,7 +207,7 @@ export class RollbackPlan {
       })
     if (version) this.#writes.push({ type: 'fn.update', ...update })
     else this.#writes.push({ type: 'fn.deploy', ...update, hasNewSecrets: secrets !== undefined })
-    if (secrets) this.#writes.push({ origin: 'deploy', ...secrets })
+    if (secrets) this.#writes.push(secrets)
     this.#report(
       'update',
       [name],
@@ -181,11 +222,14 @@ export class RollbackPlan {
     if (warning !== undefined) this.warnings.push(warning)
   }
 
-  #planTriggers(released: readonly Trigger[], fns: ReadonlyMap<string, Fn>): void {
+  #planTriggers(
+    released: readonly Trigger[],
+    stored: readonly Trigger[],
+    fns: ReadonlyMap<string, Fn>,
+  ): void {
     const { state, ids } = this.#deps
     const names = new Map(fns.values().map(fn => [fn.id, fn.name]))
     const keyOf = ({ fnId, name }: Trigger): string => `${fnId}/${name}`
-    const stored = state.triggers({ appId: this.#app.id }, everyRow)
     const unmatched = new Map(stored.map(one => [keyOf(one), one]))
     const freedIds = new Set(stored.map(({ id }) => id))
     const created: Trigger[] = []

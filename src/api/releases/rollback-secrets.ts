@@ -24,9 +24,38 @@ export class RollbackSecrets {
     this.#byHand = deps.state.secretsChangedSince(app.id, release)
   }
 
-  /** The names that were set or removed by hand since the release. `fnName` is `''` for the app. */
-  changedByHand(fnName: string): readonly string[] {
-    return this.#byHand.get(fnName) ?? []
+  /** A line for each secret of the app that stays. */
+  describeKept(): string[] {
+    const present = this.#presentNames('')
+    return this.#changedByHand('').map(name => keptText(name, present.has(name)))
+  }
+
+  /**
+   * Gives `fn` the secrets that were changed by hand in the functions that it replaces, and
+   * describes all that stay. `planned` has the commands that precede the returned ones.
+   */
+  planKept(fn: Fn, formers: readonly Fn[], planned: readonly ObjectCommand[]) {
+    const changed = new Set([fn, ...formers].flatMap(({ name }) => this.#changedByHand(name)))
+    if (changed.size === 0) return { commands: [], notes: [] }
+    const present = this.#presentNames(fn.id)
+    for (const one of planned)
+      if (one.type === 'secrets.update' && one.fnId === fn.id) {
+        for (const name of Object.keys(one.set)) present.add(name)
+        for (const name of one.unset) present.delete(name)
+      }
+    const commands = formers.flatMap((former): SecretsCommand[] => {
+      const names = this.#changedByHand(former.name)
+      const values = new Map(
+        this.#presentValues(former.id)
+          .entries()
+          .filter(([name]) => names.includes(name)),
+      )
+      const unset = names.filter(name => !values.has(name) && present.delete(name))
+      for (const name of values.keys()) present.add(name)
+      if (values.size + unset.length === 0) return []
+      return [{ type: 'secrets.update', ...this.#seal(fn.id, values), unset }]
+    })
+    return { commands, notes: Array.from(changed, name => keptText(name, present.has(name))) }
   }
 
   /** For a function that is removed: its secrets that were set by hand wait for its next deploy. */
@@ -48,11 +77,20 @@ export class RollbackSecrets {
     )
     const values = new Map([...wanted].filter(([name, value]) => present.get(name) !== value))
     if (values.size + unset.length === 0) return undefined
-    return { type: 'secrets.update', ...this.#seal(now.id, values), unset }
+    return { type: 'secrets.update', ...this.#seal(now.id, values), unset, origin: 'deploy' }
   }
 
   #projectNames(fn: Fn): string[] {
-    return deployedSecretsOf(fn).filter(name => !this.changedByHand(fn.name).includes(name))
+    return deployedSecretsOf(fn).filter(name => !this.#changedByHand(fn.name).includes(name))
+  }
+
+  /** The names that were set or removed by hand since the release. `fnName` is `''` for the app. */
+  #changedByHand(fnName: string): readonly string[] {
+    return this.#byHand.get(fnName) ?? []
+  }
+
+  #presentNames(fnId: string): Set<string> {
+    return new Set(this.#deps.state.secrets({ appId: this.#appId, fnId }).map(one => one.name))
   }
 
   #presentValues(fnId: string): Values {
@@ -83,4 +121,10 @@ export class RollbackSecrets {
     ])
     return { ...scope, atMs: clock.nowMs(), set: Object.fromEntries(set), unset: [] }
   }
+}
+
+function keptText(name: string, isSet: boolean): string {
+  return isSet
+    ? `secret ${name} stays, because it was changed by hand`
+    : `secret ${name} does not come back, because it was unset by hand`
 }

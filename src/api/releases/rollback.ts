@@ -101,10 +101,11 @@ function decide(deps: Deps, app: App, input: RollbackInput, history: History): R
   if (target.plan.commands.length > batchMax)
     throw impossible(`a rollback can make at most ${batchMax} changes; deploy the earlier files`)
   const { number, previous } = target.release
+  if (target === usual && !target.plan.changes.some(hasEffect)) throw onlyKept(app, target)
   return { target, subject, next: previous === undefined ? undefined : number }
 }
 
-/** The first of these releases that changes something, and takes no service forward. */
+/** The first of these releases that differs from the app, and takes no service forward. */
 function findTarget(deps: Deps, app: App, releases: readonly Release[]): Target | undefined {
   const { state } = deps
   for (const release of releases) {
@@ -116,7 +117,7 @@ function findTarget(deps: Deps, app: App, releases: readonly Release[]): Target 
     })
     if (goesForward || content.fns.length === 0) continue
     const plan = new RollbackPlan(deps, app, release.number, content)
-    if (plan.changes.some(hasEffect)) return { release, plan }
+    if (plan.changes.some(hasEffect) || plan.keptSettings.length > 0) return { release, plan }
   }
   return undefined
 }
@@ -146,6 +147,15 @@ function retriesOf({ state, clock }: Deps, app: App, { to }: RollbackInput): Obj
     .fns({ appId: app.id }, everyRow)
     .filter(({ id }) => state.rollout(id)?.failure)
     .map(({ id }) => ({ type: 'fn.update', id, atMs: clock.nowMs(), patch: { config: {} } }))
+}
+
+/** Going further back would undo a good deploy, and keep the change that the user may mean. */
+function onlyKept(app: App, { release, plan }: Target): FndError {
+  const further = `; to go further back: fnd rollback ${shellWord(`${app.name}/`)} --to ${release.previous}`
+  return impossible(
+    `${app.name} differs from release ${release.number} only in what you must change by hand ` +
+      `(${plan.keptSettings.join('; ')}), so nothing was changed${release.previous ? further : ''}`,
+  )
 }
 
 function nothingEarlier(

@@ -77,7 +77,9 @@ async function storeUnderLock(
     const storing = store(session, target, fns, options)
     const result = await showStartsDuring(session, name, storing, target.advisePort).catch(
       async error => {
-        if (!options.rollbackOnFailure && !options.watch) await noteHowToUndo(session, name)
+        const failedFn = error instanceof CliError ? error.failedFn : undefined
+        if (!options.rollbackOnFailure && !options.watch)
+          await noteHowToUndo(session, name, failedFn)
         const isUndone = options.rollbackOnFailure && (await rollBackOwnDeploy(session, name))
         // The error's own hint is about a change that is still stored.
         const hint = 'this deploy has been rolled back; correct the cause, and deploy again'

@@ -31,6 +31,7 @@ export const noticeCodes = [
   'service-name-clash',
   'service-name-unresolved',
   'service-stays-private',
+  'setting-inherited',
   'setting-overridden',
   'snapshot-failed',
   'snapshots-pending',

@@ -269,7 +269,7 @@ test('added services go and removed ones return, also after a rotation of the ke
   await deploy({ old: { image, host, secrets: { A: '1' } }, web: { secrets: { B: '1' } } })
   await changeSecrets('old', { set: { OWN: 'old' } })
   await deploy({ added: { host }, web: { secrets: { B: '2' } } }, { is_whole: true })
-  await changeSecrets('added', { set: { OWN: 'added' } })
+  await changeSecrets('added', { set: { NEW: 'added' } })
   expect(await select(imagesSql)).toContainEqual({ image })
   await run('rotate secrets-key')
   const sealed = `SELECT substr(sealed, 1, 3) AS key FROM
@@ -281,9 +281,10 @@ test('added services go and removed ones return, also after a rotation of the ke
   expect(await run('rollback shape', 0, token)).toContain('warning: this removes shape/added')
   expect(await images()).toEqual([`old ${image}`, 'web a:1'])
   expect(await hosts()).toEqual([host])
-  expect([await secrets('old'), await secrets('web')]).toEqual([{ A: '1', OWN: 'old' }, { B: '1' }])
+  expect(await secrets('old')).toEqual({ A: '1', OWN: 'old', NEW: 'added' })
+  expect(await secrets('web')).toEqual({ B: '1' })
   await deploy({ added: {} }, { is_whole: true })
-  expect(await secrets('added')).toEqual({ OWN: 'added' })
+  expect(await secrets('added')).toEqual({ NEW: 'added' })
 
   await fnd.ok(`DELETE /v2/apps/${(await app()).id}`)
   expect(await select(imagesSql)).toEqual([])
@@ -306,6 +307,59 @@ test('config, settings and hosts go back, but protections stay', async () => {
   expect(await hosts()).toEqual(['one.example.com'])
   const stored = (await fns())[0]?.annotations ?? {}
   expect(Object.keys(annotations).filter(key => key in stored)).toEqual(['fnd.io/private'])
+})
+
+test.each(['--private', '--annotation fnd.io/jwt-key=key'])(
+  'a rollback after fns update %s does not undo the deploy before it',
+  async flag => {
+    const name = `closed${flag.length}`
+    const { deploy, images } = appNamed(name)
+    for (const image of ['a:1', 'a:2']) await deploy({ web: { image } })
+    await run(`fns update ${name}/web ${flag}`)
+    const [, further = ''] = /further back: fnd (.*)/.exec(await run(`rollback ${name}`, 1)) ?? []
+    expect(await images()).toEqual(['web a:2'])
+    expect(await run(further)).toContain('stays, because a rollback lifts no protection')
+    expect(await images()).toEqual(['web a:1'])
+  },
+)
+
+test('a removed function comes back with the protections that it had last', async () => {
+  const { deploy, fns } = appNamed('last')
+  await deploy({ web: {} })
+  await run('fns update last/web --private')
+  await run('fns rm last/web')
+  expect(await run('rollback last --to 1')).toContain('last/web: private stays')
+  expect((await fns())[0]?.annotations).toMatchObject({ 'fnd.io/private': true })
+})
+
+test('a secret that was changed by hand stays so across renames, in both directions', async () => {
+  const { deploy, secrets, changeSecrets } = appNamed('rotated')
+  const web = { host: 'rotated.example.com', secrets: { KEY: 'leaked', GONE: 'leaked' } }
+  for (const name of ['one', 'two', 'three']) await deploy({ [name]: web }, { is_whole: true })
+  await changeSecrets('three', { set: { KEY: 'new' }, unset: ['GONE'] })
+  for (const [to, name] of [
+    [2, 'two'],
+    [1, 'one'],
+    [3, 'three'],
+  ] as const) {
+    const said = await run(`rollback rotated --to ${to}`)
+    expect(await secrets(name)).toEqual({ KEY: 'new' })
+    expect(said).toContain(`rotated/${name}: secret KEY stays`)
+    expect(said).toContain(`rotated/${name}: secret GONE does not come back`)
+  }
+})
+
+test('a rollback does not say that a secret stays which is unset', async () => {
+  const { deploy, changeSecrets } = appNamed('unset')
+  for (const image of ['a:1', 'a:2']) await deploy({ web: { image, secrets: { KEY: 'a' } } })
+  await changeSecrets('web', { unset: ['KEY'] })
+  await run('secrets set unset ALL=a')
+  await run('secrets unset unset ALL')
+  const said = await run('rollback unset')
+  expect(said.match(/secret \w+ .*/g)).toEqual([
+    'secret ALL does not come back, because it was unset by hand',
+    'secret KEY does not come back, because it was unset by hand',
+  ])
 })
 
 test('a rollback does not take back a host of which another app now has a path', async () => {

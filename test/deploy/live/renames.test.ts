@@ -1,4 +1,4 @@
-/** A host name does not go to a service that lacks the secrets or the volume of the removed one. */
+/** A renamed service does not go live without its secrets, volumes, protections and pauses. */
 import { expect, setDefaultTimeout, test } from 'bun:test'
 import { openWorkspace } from '../in-process-workspace.ts'
 import { site } from './sites.ts'
@@ -54,4 +54,81 @@ test('a volume stops it too, unless the former service stays or --force is given
   expect(await work.fails('deploy files --prune --yes')).toContain('lacks its secret KEY')
   await work.ok('deploy files --prune --force --yes')
   expect(await visit(host)).toBe('no key')
+})
+
+function writeFunctions(name: string, named: Record<string, object>): void {
+  const all = Object.entries(named).map(([one, more]) => [one, { code: 'job.js', ...more }])
+  work.write({
+    [`${name}/job.js`]: 'export default () => 1',
+    [`${name}/app.yaml`]: JSON.stringify({ name, functions: Object.fromEntries(all) }),
+  })
+}
+
+const statusOf = async (host: string): Promise<number> =>
+  (await fetch(fnd.url, { headers: { host } })).status
+
+test.each([
+  ['closed', '--private'],
+  ['signed', '--annotation fnd.io/jwt-key=key'],
+])('the host of the app %s stays closed across a rename and its rollback', async (app, flag) => {
+  const host = `${app}.example`
+  writeFunctions(app, { web: { host } })
+  await work.ok(`deploy ${app}`)
+  await work.ok(`fns update ${app}/web ${flag}`)
+  writeFunctions(app, { site: { host } })
+  const { code, stderr } = await work.run(`deploy ${app} --prune`)
+  expect([code, stderr.match(/stays, because it replaces web/g)?.length]).toEqual([0, 1])
+  expect(await statusOf(host)).toBe(401)
+  await work.ok(`deploy ${app} --prune`)
+  expect(await statusOf(host)).toBe(401)
+  await work.ok(`rollback ${app} --to 1`)
+  expect(await statusOf(host)).toBe(401)
+})
+
+test('the project can open a renamed function, and a rollback closes it again', async () => {
+  const host = 'opened.example'
+  writeFunctions('opened', { web: { host, private: true } })
+  await work.ok('deploy opened')
+  writeFunctions('opened', { site: { host, private: false } })
+  await work.ok('deploy opened --prune')
+  expect(await statusOf(host)).toBe(200)
+  await work.ok('rollback opened')
+  expect(await statusOf(host)).toBe(401)
+})
+
+test.each(['', ' --prune'])('a pause outlasts renames by deploy%s, and rollbacks', async flag => {
+  const app = `paused${flag.length}`
+  const active = async (): Promise<string[]> => {
+    const all: { function: string; name: string; paused?: boolean }[] =
+      await work.json('schedules list')
+    const own = all.filter(one => one.function.startsWith(`${app}/`))
+    expect(own).toHaveLength(2)
+    return own.filter(one => !one.paused).map(one => one.name)
+  }
+  const report = '0 5 * * *'
+  writeFunctions(app, { a: { schedules: { charge: '0 3 * * *', report } } })
+  await work.ok(`deploy ${app}`)
+  await work.ok(`schedules pause ${app}/a charge`)
+  for (const functions of [
+    { a: { schedules: { billing: '0 4 * * *', report } } },
+    { b: { schedules: { billing: '0 4 * * *', report } } },
+  ]) {
+    writeFunctions(app, functions)
+    await work.ok(`deploy ${app}${flag}`)
+    expect(await active()).toEqual(['report'])
+  }
+  for (const to of [2, 1]) {
+    await work.ok(`rollback ${app} --to ${to}`)
+    expect(await active()).toEqual(['report'])
+  }
+})
+
+test('a deploy that fails in part names what is live', async () => {
+  work.write({ ...site('kept', 'response.end()'), ...site('stored', 'response.end()') })
+  write('part', { api: { code: '../kept' }, web: { code: '../stored', volumes: ['data'] } })
+  await work.ok('deploy part')
+  work.write({ 'kept/note': 'a change', 'stored/a.js': 'process.exit(1)' })
+  const said = await work.fails('deploy part')
+  expect(said).toContain('a part of this deploy is live: part/api v2\n')
+  await work.ok('apps rm part --recursive --yes')
 })

@@ -106,7 +106,8 @@ function restOf(
   return { rest: { is_whole: listsAllFunctions ?? app.is_whole ?? false, functions: all } }
 }
 
-function bodyOf({ app }: Target, fns: readonly UploadedFn[], options: DeployOptions): ProjectBody {
+function bodyOf(target: Target, fns: readonly UploadedFn[], options: DeployOptions): ProjectBody {
+  const { app, listsAllFunctions = app.is_whole } = target
   const functions = fns.map(fn => {
     const { fields, name, image, annotations, content, imageMode } = fn
     return {
@@ -124,6 +125,7 @@ function bodyOf({ app }: Target, fns: readonly UploadedFn[], options: DeployOpti
   return {
     ...app,
     functions,
+    all_names: listsAllFunctions ? fns.map(({ name }) => name) : undefined,
     service_names: serviceNamesOf(fns),
     settings_version: Math.max(...allSettings.map(({ since = floor.commandVersion }) => since)),
     prune,

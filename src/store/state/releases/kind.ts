@@ -19,7 +19,7 @@ import { isLockHeld } from '../kinds/deploy-locks.ts'
 import { clusterVersionOf, type Rows } from '../rows.ts'
 import { convertAttempts, convertRecords, recordedSecretsOf } from './convert.ts'
 import { History } from './history.ts'
-import { contentOfRelease, objectsTable, readVersions } from './objects.ts'
+import { contentOfRelease, findLastReleasedFn, objectsTable, readVersions } from './objects.ts'
 import {
   dropOldOpenDeploys,
   openDeploysOf,
@@ -92,6 +92,7 @@ const queries = (rows: Rows) => ({
   releaseContent: (app: App, number: number): ReleaseContent =>
     (hasRecords(rows) ? convertRecords(rows, app).contents.get(number) : undefined) ??
     contentOfRelease(rows, app.id, number),
+  lastReleasedFn: (appId: string, name: string) => findLastReleasedFn(rows, appId, name),
   releasedVersions: (appId: string) => readVersions(rows, appId),
   /** Newest first. */
   openDeploys: (app: App): OpenDeploy[] =>

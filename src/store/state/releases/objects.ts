@@ -170,6 +170,14 @@ export function contentOfRelease(rows: Rows, appId: string, release: number): Re
   return { app, fns, triggers: valuesOf('trigger'), files: valuesOf('files')[0] }
 }
 
+/** The function with this name as it was last, also if it has been removed. */
+export function findLastReleasedFn(rows: Rows, appId: string, name: string): Fn | undefined {
+  const sql = `SELECT * FROM release_objects WHERE app_id = ? AND kind = 'fn' AND name = ?
+    ORDER BY until DESC LIMIT 1`
+  const row = rows.get(sql, appId, name)
+  return row && JSON.parse(text(row, 'content'))
+}
+
 /** Returns the lookup of the versions that a release has, by the names of their functions. */
 export function readVersions(rows: Rows, appId: string): (release: number) => [string, number][] {
   const sql = `SELECT name, version, since, until FROM release_objects

@@ -72,6 +72,14 @@ function applyToHistory(
 ): void {
   const { deploy: mark, lockId, audit } = command
   const steps = stepsIn(command)
+  // A rollback hands such secrets on to a renamed function, where they count as set by hand too.
+  const isByHand = mark === undefined || mark.undoes !== undefined
+  for (const step of isByHand ? steps : [])
+    if (
+      (step.type === 'secrets.update' && !step.origin) ||
+      (step.type === 'secrets.prepare' && !mark)
+    )
+      noteSecretsByHand(tx, step, history.draft.number - 1)
   if (mark?.undoes !== undefined) return history.saveRollback(mark)
   if (mark !== undefined) {
     // A canary changes no object of the draft.
@@ -84,9 +92,6 @@ function applyToHistory(
     if (mark.isComplete && !deploy.isReported) history.saveDeploy(deploy)
     return
   }
-  for (const step of steps)
-    if (step.type === 'secrets.update' || step.type === 'secrets.prepare')
-      noteSecretsByHand(tx, step, history.draft.number - 1)
   // New secrets may repair what a failed deploy has stored, which then serves.
   const isChanged = synced.names.length > 0 || command.type === 'secrets.update'
   const isOfDeploy =
