@@ -93,7 +93,7 @@ export interface ClientEvents {
   restarting?(notes: readonly string[]): Promise<void>
 }
 
-/** A new server of the last release shows an old version for a moment after its start. */
+/** A new server of fnd 0.9.0 shows an old version for a moment after its start. */
 const raiseMsMax = 1000
 const raisePollMs = 100
 

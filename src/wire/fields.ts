@@ -23,7 +23,7 @@ export const optional = (description: string) => t.Optional(t.String({ descripti
 
 export const recentMark = Symbol('recent')
 
-/** A field that this version always sends, and that the last release lacks. */
+/** A field that this version always sends, and that fnd's previous version lacks. */
 export function recent<S extends TSchema>(schema: S) {
   return t.Unsafe<S['static'] | undefined>({ ...schema, [recentMark]: true })
 }

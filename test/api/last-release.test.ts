@@ -1,7 +1,7 @@
 /** What is written for the nodes of 0.9.0, and what its clients write. */
 import { expect, test } from 'bun:test'
-import { withVisitorMark } from '../../src/api/objects/last-release.ts'
 import { newApp } from '../../src/api/objects/validate.ts'
+import { withVisitorMark } from '../../src/api/objects/visitor-mark.ts'
 import type { Annotations } from '../../src/model/objects.ts'
 import { aFn, anApp } from '../store/sample.ts'
 

@@ -33,7 +33,6 @@ import {
   withServiceDefaults,
 } from '../objects/environment.ts'
 import { checkHostClaim, hostClashMessage } from '../objects/host-claim.ts'
-import { withVisitorMark } from '../objects/last-release.ts'
 import {
   appPatch,
   checkAddress,
@@ -45,6 +44,7 @@ import {
   triggerPatch,
   withDefaults,
 } from '../objects/validate.ts'
+import { withVisitorMark } from '../objects/visitor-mark.ts'
 import { differences, withRemovals } from './compare.ts'
 import {
   declarationsOf,

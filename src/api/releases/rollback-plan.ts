@@ -9,7 +9,12 @@ import {
 } from '../../model/deploys/renames.ts'
 import { areSame, includesAll } from '../../model/named-volumes/wanted-files.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
-import { asReleased, type ReleaseContent, type ReleasedFn } from '../../model/releases/release.ts'
+import {
+  asReleased,
+  assertWhole,
+  type ReleaseContent,
+  type ReleasedFn,
+} from '../../model/releases/release.ts'
 import { whyKept } from '../../model/releases/rollback.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { isScheduleKey, replacingSchedule } from '../../model/schedules/schedule.ts'
@@ -50,6 +55,7 @@ export class RollbackPlan {
   readonly #writes: ObjectCommand[] = []
 
   constructor(deps: Deps, app: App, number: number, release: ReleaseContent) {
+    assertWhole(release)
     this.#deps = deps
     this.#app = app
     this.#atMs = deps.clock.nowMs()
@@ -79,7 +85,7 @@ export class RollbackPlan {
       const formers = now
         ? []
         : (inheritance?.formers ?? []).flatMap(one => stored.get(one.name) ?? [])
-      const { commands, notes } = this.#secrets.planKept(fn, formers, this.#writes)
+      const { commands, notes } = this.#secrets.planKept(released, fn, formers)
       this.#writes.push(...commands)
       this.#report('keep', [name], notes)
       fns.set(id, fn)

@@ -30,30 +30,19 @@ export class RollbackSecrets {
     return this.#changedByHand('').map(name => keptText(name, present.has(name)))
   }
 
-  /**
-   * Gives `fn` the secrets that were changed by hand in the functions that it replaces, and
-   * describes all that stay. `planned` has the commands that precede the returned ones.
-   */
-  planKept(fn: Fn, formers: readonly Fn[], planned: readonly ObjectCommand[]) {
-    const changed = new Set([fn, ...formers].flatMap(({ name }) => this.#changedByHand(name)))
+  /** Gives `now` what was changed by hand in the functions it replaces. Describes all that stay. */
+  planKept({ fn, version }: ReleasedFn, now: Fn, formers: readonly Fn[]) {
+    const changed = new Set([now, ...formers].flatMap(({ name }) => this.#changedByHand(name)))
     if (changed.size === 0) return { commands: [], notes: [] }
-    const present = this.#presentNames(fn.id)
-    for (const one of planned)
-      if (one.type === 'secrets.update' && one.fnId === fn.id) {
-        for (const name of Object.keys(one.set)) present.add(name)
-        for (const name of one.unset) present.delete(name)
-      }
+    const restored = this.#deps.state.removedSecrets(fn.id, version)
+    const present = this.#presentNames(now.id).union(restored)
     const commands = formers.flatMap((former): SecretsCommand[] => {
-      const names = this.#changedByHand(former.name)
-      const values = new Map(
-        this.#presentValues(former.id)
-          .entries()
-          .filter(([name]) => names.includes(name)),
-      )
+      const [names, all] = [this.#changedByHand(former.name), this.#presentValues(former.id)]
+      const values = new Map(all.entries().filter(([name]) => names.includes(name)))
       const unset = names.filter(name => !values.has(name) && present.delete(name))
       for (const name of values.keys()) present.add(name)
       if (values.size + unset.length === 0) return []
-      return [{ type: 'secrets.update', ...this.#seal(fn.id, values), unset }]
+      return [{ type: 'secrets.update', ...this.#seal(now.id, values), unset }]
     })
     return { commands, notes: Array.from(changed, name => keptText(name, present.has(name))) }
   }

@@ -3,13 +3,12 @@
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import type { App } from '../../model/objects.ts'
+import { chainOf, type OpenDeploy, type Release } from '../../model/releases/release.ts'
 import {
-  assertWhole,
-  chainOf,
-  type OpenDeploy,
-  type Release,
-} from '../../model/releases/release.ts'
-import { earlierReleasesOf, findRecentFailure } from '../../model/releases/rollback.ts'
+  earlierReleasesOf,
+  findRecentFailure,
+  type RecentFailure,
+} from '../../model/releases/rollback.ts'
 import { nothingBeforeText } from '../../model/releases/text.ts'
 import { restoringSetting } from '../../model/settings/settings.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
@@ -41,15 +40,15 @@ export interface Rollback {
 export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): Promise<Rollback> {
   if (restoringSetting in app.annotations) throw new FndError('app-restoring')
   const { state, adminRequest } = deps
-  const [releases, open] = [state.releases(app), state.openDeploys(app)]
-  const failure = findRecentFailure(open, deps.clock.nowMs())
-  const result = decide(deps, app, input, { releases, open, failure })
+  const failure = findRecentFailure(state.openDeploys(app), deps.clock.nowMs())
+  const result = decide(deps, app, input, failure)
   const { target, subject } = result
   if (input.dry_run) return result
   const commands = target ? [...retriesOf(deps, app, input), ...target.plan.commands] : []
   if (target !== undefined && commands.length > 0) {
     const { number } = target.release
-    const { files, profiles } = releases.find(one => one.number <= number && one.files) ?? {}
+    const { files, profiles } =
+      state.releases(app).find(one => one.number <= number && one.files) ?? {}
     if (target.plan.commands.length > 0)
       markRequest(deps, app.name, {
         undoes: subject.number || 1,
@@ -75,14 +74,8 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
   return result
 }
 
-interface History {
-  readonly releases: readonly Release[]
-  readonly open: readonly OpenDeploy[]
-  readonly failure: ReturnType<typeof findRecentFailure>
-}
-
-function decide(deps: Deps, app: App, input: RollbackInput, history: History): Rollback {
-  const { releases, open, failure } = history
+function decide(deps: Deps, app: App, input: RollbackInput, failure?: RecentFailure): Rollback {
+  const [releases, open] = [deps.state.releases(app), deps.state.openDeploys(app)]
   const own = input.alone ? findOwnDeploy(deps, app.name) : undefined
   const subject = own ?? open.find(one => one.changed.length > 0) ?? chainOf(releases)[0]
   const earlier = earlierReleasesOf(releases, open)
@@ -110,7 +103,6 @@ function findTarget(deps: Deps, app: App, releases: readonly Release[]): Target 
   const { state } = deps
   for (const release of releases) {
     const content = state.releaseContent(app, release.number)
-    assertWhole(content)
     const goesForward = content.fns.some(({ fn, version }) => {
       const now = state.fn(fn.id)
       return now !== undefined && version > state.currentVersion(now).number
@@ -128,16 +120,13 @@ function hasEffect({ action, details }: ProjectChange): boolean {
 }
 
 function namedTarget(deps: Deps, app: App, releases: readonly Release[], to: number): Target {
-  const kept = releases.filter(one => one.kind !== 'record')
-  const release = kept.find(one => one.number === to)
+  const release = releases.find(one => one.number === to && one.kind !== 'record')
   if (release === undefined)
     throw impossible(
       `${app.name} has no release ${to} to go back to; ` +
         `list the kept ones with: fnd versions ${shellWord(`${app.name}/`)}`,
     )
-  const content = deps.state.releaseContent(app, to)
-  assertWhole(content)
-  return { release, plan: new RollbackPlan(deps, app, to, content) }
+  return { release, plan: new RollbackPlan(deps, app, to, deps.state.releaseContent(app, to)) }
 }
 
 /** Repeating `--to` begins the failed rollouts of the first try again. */

@@ -49,30 +49,36 @@ export function releaseHistoryApi(
   }
 }
 
-/** The deploys since the last release come first, as one item. A running one sees only itself. */
+/** The deploys since the newest release come first, as one item. A running one sees only itself. */
 function listHistory(state: Reads, app: App, ownId: string | undefined): WireDeployRecord[] {
   const releases = state.releases(app)
   const number = (releases[0]?.number ?? 0) + 1
   const stored = state.openDeploys(app).filter(one => one.number > 0)
   const recent = stored.filter(one => one.number === number)
   const shown = recent.find(one => one.changed.length > 0 || one.snapshots?.length)
-  const [snapshots, ...earlier] = recent.flatMap(one =>
-    one.snapshots?.length ? [one.snapshots] : [],
-  )
+  const snapshots = recent.find(one => one.snapshots?.length)?.snapshots
   const changed = [...new Set(recent.flatMap(one => one.changed))]
   const own = stored.find(({ id }) => id === ownId && !releases.some(one => one.id === id))
-  const unfinished =
-    own ?? (shown && { ...shown, changed, snapshots, failedSnapshots: earlier.at(-1) })
+  const unfinished = own ?? (shown && { ...shown, changed, snapshots })
   const versionsIn = state.releasedVersions(app.id)
-  return [...(unfinished ? [unfinished] : []), ...releases].map(one => ({
-    ...toWire(one, versionsIn(one === unfinished ? number : one.number)),
-    ...(ownId !== undefined && one.id === ownId && { is_own: true }),
-  }))
+  return [...(unfinished ? [unfinished] : []), ...releases].map(one => {
+    const failed = stored.findLast(
+      other => other.number === one.number && other.snapshots?.length,
+    )?.snapshots
+    const undoing = releases.findLast(
+      ({ number, to = Infinity }) => number > one.number && to < one.number,
+    )
+    const wire = toWire(one, versionsIn(one === unfinished ? number : one.number))
+    return {
+      ...wire,
+      failed_snapshots: Bun.deepEquals(failed, one.snapshots) ? [] : snapshotsToWire(failed),
+      undone_by: wire.undone_by ?? undoing?.number ?? null,
+      ...(ownId !== undefined && one.id === ownId && { is_own: true }),
+    }
+  })
 }
 
-type Item = (Release | OpenDeploy) & Pick<Release, 'failedSnapshots'>
-
-function toWire(one: Item, all: readonly [string, number][]): WireDeployRecord {
+function toWire(one: Release | OpenDeploy, all: readonly [string, number][]): WireDeployRecord {
   const { number, author, changed } = one
   const release = 'kind' in one ? one : undefined
   const versions = new Map(release?.versions ? Object.entries(release.versions) : all)
@@ -96,7 +102,7 @@ function toWire(one: Item, all: readonly [string, number][]): WireDeployRecord {
     app_changed: changed.includes(''),
     incomplete: release === undefined || release.isAttempt === true,
     snapshots: snapshotsToWire(one.snapshots),
-    failed_snapshots: snapshotsToWire(one.failedSnapshots),
+    failed_snapshots: [],
     to: release?.to ?? null,
     undoes: release?.undoes ?? null,
     undone_by: release?.undoneBy ?? null,

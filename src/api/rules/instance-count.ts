@@ -18,7 +18,7 @@ export const countsInstances: Rule = forWrittenFns((change, facts) => {
   const hasAnyPort = fn.annotations[anyPortSetting] === 'true' && imageServiceOf(fn) !== undefined
   if (count === undefined || hasAnyPort) return []
   const isUpgrading = facts.state.clusterVersion() < spreadSince
-  // The last release has stored the setting without effect, and deploys that repeat it must go on.
+  // fnd 0.9.0 has stored the setting without effect, and deploys that repeat it must go on.
   const isRepeated = isUpgrading && count === change.before?.wanted.annotations[instancesSetting]
   return enforce(change.after, isRepeated || isRollback(change), () => {
     const message = mayServeWeb(fn, facts)

@@ -16,9 +16,9 @@ import {
 import type { RouteHandlers } from '../handlers.ts'
 import { defaultsFor, type EnvironmentDeps, fetchBundles } from '../objects/environment.ts'
 import { fnToWire, jsonResponse } from '../objects/json.ts'
-import { withVisitorMark } from '../objects/last-release.ts'
 import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import { checkSameId, fnPatch, newFn } from '../objects/validate.ts'
+import { withVisitorMark } from '../objects/visitor-mark.ts'
 
 export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
   const { state, config } = deps

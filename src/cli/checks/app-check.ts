@@ -67,7 +67,7 @@ async function observe({ client }: Session, appId: string): Promise<readonly Wir
   try {
     const query = { app_id: appId, check: 'true', consistency: 'local' }
     const { items } = await client.request('GET /fnd/v1/services', { query })
-    // The last release ignores `app_id`.
+    // A server of fnd 0.9.0 ignores `app_id`.
     return items.filter(one => one.app_id === appId)
   } catch (error) {
     if (error instanceof CliError) return []

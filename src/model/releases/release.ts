@@ -26,16 +26,14 @@ export interface Release extends Origin {
   readonly summary?: string | undefined
   /** The names of the changed functions. `''` stands for the app. */
   readonly changed: readonly string[]
-  /** The last release that served before it. A rollback inherits this from its target. */
+  /** The newest release that served before it. A rollback inherits this from its target. */
   readonly previous?: number | undefined
   /** The IDs of the functions that have yet to start. It has served once there are none. */
   readonly waitsFor: readonly string[]
-  /** The snapshots of the first deploy that has failed since the release before. */
-  readonly failedSnapshots?: Origin['snapshots']
   readonly to?: number | undefined
   readonly undoes?: number | undefined
+  /** These three are set only if it was a record of 0.9.0. */
   readonly undoneBy?: number | undefined
-  /** These two are set only if it was a record of 0.9.0. */
   readonly versions?: Readonly<Record<string, number>> | undefined
   readonly isAttempt?: boolean | undefined
 }
@@ -47,7 +45,7 @@ export interface OpenDeploy extends Origin, Pick<DeployMark, 'id' | 'isAttempt' 
   readonly beganMs?: number | undefined
   /** What it has changed, as long as no release or rollback has followed. */
   readonly changed: readonly string[]
-  /** The last release that had served when it began to store. */
+  /** The newest release that had served when it began to store. */
   readonly previous?: number | undefined
   /** Its client will report the success, so the server must not assume it. */
   readonly isReported?: boolean | undefined

@@ -23,12 +23,17 @@ export function earlierReleasesOf(all: readonly Release[], open: readonly OpenDe
     .filter(hasServed)
 }
 
+export interface RecentFailure {
+  readonly deploy: OpenDeploy
+  readonly hasChanged: boolean
+}
+
 /** What the recent failures mean for the rollback of the app, or of its function `fn`. */
 export function findRecentFailure(
   open: readonly OpenDeploy[],
   nowMs: number,
   fn?: string,
-): { readonly deploy: OpenDeploy; readonly hasChanged: boolean } | undefined {
+): RecentFailure | undefined {
   const recent = open.filter(({ atMs }) => nowMs - atMs < holdMs)
   const concerns = (names?: readonly string[]) => fn === undefined || (names?.includes(fn) ?? true)
   const deploy = recent.find(one => one.holdsRollback && concerns(one.fns))

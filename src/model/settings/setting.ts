@@ -8,7 +8,7 @@ export interface Setting {
   readonly name: string
   /** The flag's name, where it differs from `name`. */
   readonly flag?: string
-  /** The command version of a setting that the last release lacks. Its nodes would misread it. */
+  /** The command version of a setting that fnd's previous version lacks, and would misread. */
   readonly since?: number
   /** The same for each value that was added to an older setting. */
   readonly valuesSince?: Readonly<Record<string, number>>

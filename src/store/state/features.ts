@@ -18,7 +18,7 @@ export interface Feature {
   readonly since: number
 }
 
-/** The fields of objects and patches that the last release knows. */
+/** The fields of objects and patches that fnd's previous version knows. */
 const releasedFields = [
   'id',
   'name',

@@ -3,9 +3,9 @@
  * that raises the cluster to it, and on the rows of an older backup from which one app is restored.
  * `migrate.ts` writes their results. Decision 0011 lists the migrations of a node's own files.
  *
- * Until then, as during a rolling upgrade, the rows are unmigrated, and code must treat them as the
- * last release did. `State.clusterVersion()` changes together with the route table, and every route
- * is then reported to the table's listeners as changed.
+ * Until then, as during a rolling upgrade, the rows are unmigrated, and code must treat them as
+ * fnd's previous version did. `State.clusterVersion()` changes together with the route table, and
+ * every route is then reported to the table's listeners as changed.
  */
 
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'

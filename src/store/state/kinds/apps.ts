@@ -58,7 +58,7 @@ const damage: DamagePolicies<typeof tables> = {
 export const apps = { tables, damage, rules, queries }
 
 function isOverLimit(tx: Tx, { annotations }: App): boolean {
-  // Only for the replay of old entries, and for the nodes of the last release.
+  // Only for the replay of old entries, and for the nodes of fnd 0.9.0.
   return hasTooManyAnnotations(annotations, clusterVersionOf(tx) < 13)
 }
 

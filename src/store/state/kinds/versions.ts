@@ -295,7 +295,7 @@ function makeCurrent(tx: Tx, fn: Fn, version: number): Fn {
   const cancelsDeploy = served?.version === to.number && to.number < from.number
   if (!cancelsDeploy) return asVersion(fn, to)
   const undone = withoutWaitingSchedules(fn, served.annotations)
-  // Nodes of the last release do not bring schedules back, and all nodes must agree.
+  // Nodes of fnd 0.9.0 do not bring schedules back, and all nodes must agree.
   const restores = clusterVersionOf(tx) >= 13
   return asVersion(restores ? withDroppedSchedules(undone, served.annotations) : undone, to)
 }

@@ -21,7 +21,7 @@ import { type Tx, text } from '../rows.ts'
 import { Draft, dropUnusedObjects, fnObjectOf, presentFnOf } from './objects.ts'
 import {
   dropOldOpenDeploys,
-  findLastRelease,
+  findNewestRelease,
   nextReleaseNumber,
   openDeploysOf,
   putOpenDeploy,
@@ -50,7 +50,7 @@ export class History {
     this.#tx = tx
     this.#app = app
     this.draft = new Draft(tx, app.id, nextReleaseNumber(tx, app.id))
-    this.last = findLastRelease(tx, app.id)
+    this.last = findNewestRelease(tx, app.id)
   }
 
   /** Adds a command to its deploy, and returns that. */
@@ -98,25 +98,20 @@ export class History {
     this.settleDeploys(deploy.beganMs)
   }
 
-  /** Undoing a failed deploy leads back to the last release, and so saves none. */
-  saveRollback({ atMs, author, undoesFrom = 1 }: DeployMark): void {
+  /** Undoing a failed deploy leads back to the newest release, and so saves none. */
+  saveRollback({ atMs, author, files, profiles, undoesFrom = 1 }: DeployMark): void {
     const to = undoesFrom - 1
     const all = releasesOf(this.#tx, this.#app.id)
-    const chain = chainOf(all)
     const target = all.find(one => one.number === to)
-    const previous = chain.some(one => one === target) ? target?.previous : lastServedOf(this.last)
-    const { files, profiles } = all.find(one => one.number <= to && one.files) ?? {}
+    const isBack = chainOf(all).some(one => one === target)
+    const previous = isBack ? target?.previous : lastServedOf(this.last)
     const fields = { atMs, author, commit: target?.commit, files, profiles, previous, to }
-    const undone = chain.filter(one => one.number > to)
-    if (to !== this.last?.number) {
-      for (const one of undone)
-        putRelease(this.#tx, this.#app.id, { ...one, undoneBy: this.draft.number })
+    if (to !== this.last?.number)
       this.save({ kind: 'rollback', ...fields, undoes: this.last?.number }, true)
-    }
     this.settleDeploys(Infinity, () => true)
   }
 
-  /** Saves the draft if it differs from the last release, or if `isForced`. */
+  /** Saves the draft if it differs from the newest release, or if `isForced`. */
   save(fields: Fields, isForced = false): void {
     const { draft, last } = this
     const tx = this.#tx
@@ -132,17 +127,9 @@ export class History {
       assert(draft.versionOf(draft.appId) !== undefined, 'a release has its app')
       const running = rollouts.filter(one => !failed.includes(one)).map(({ fn }) => fn.id)
       const waitsFor = [...new Set([...running, ...this.#findUntried(changed)])]
-      const failedSnapshots = openDeploysOf(tx, this.#app.name).findLast(
-        one => one.number === draft.number && one.snapshots?.length,
-      )?.snapshots
-      const inherited = { files: last?.files, profiles: last?.profiles, failedSnapshots }
-      putRelease(tx, draft.appId, {
-        ...inherited,
-        ...fields,
-        number: draft.number,
-        changed,
-        waitsFor,
-      })
+      const inherited = { files: last?.files, profiles: last?.profiles }
+      const { number } = draft
+      putRelease(tx, draft.appId, { ...inherited, ...fields, number, changed, waitsFor })
       this.settleDeploys(fields.id === undefined ? Infinity : 0)
     }
     const next = isSaved ? new Draft(tx, draft.appId, draft.number + 1) : draft
@@ -150,7 +137,7 @@ export class History {
     if (isSaved) this.#dropOldReleases(fields.previous)
   }
 
-  /** Notes which of the functions that the last release waits for have started. */
+  /** Notes which of the functions that the newest release waits for have started. */
   noteStarts(): void {
     const { draft, last } = this
     const tx = this.#tx

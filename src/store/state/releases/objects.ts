@@ -134,12 +134,12 @@ export class Draft {
     return row && number(row, 'version')
   }
 
-  /** Whether the object is as the last release has it. */
+  /** Whether the object is as the newest release has it. */
   isSaved(id: string): boolean {
     return Number(this.#find(id, open)?.since) < this.number
   }
 
-  /** The names of the functions that differ from the last release. `''` stands for the app. */
+  /** The names of the functions that differ from the newest release. `''` stands for the app. */
   changedNames(): string[] {
     const select = "SELECT name FROM release_objects WHERE app_id = ?1 AND kind <> 'files'"
     const sql = `${select} AND since = ?2 UNION ${select} AND until = ?2 ORDER BY name`

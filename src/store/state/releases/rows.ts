@@ -28,7 +28,7 @@ export function releasesOf(rows: Rows, appId: string): Release[] {
   return rows.all(sql, appId).map(row => JSON.parse(text(row, 'release')))
 }
 
-export function findLastRelease(rows: Rows, appId: string): Release | undefined {
+export function findNewestRelease(rows: Rows, appId: string): Release | undefined {
   const sql = `SELECT * FROM releases WHERE app_id = ? AND kind <> 'record'
     ORDER BY number DESC LIMIT 1`
   const row = rows.get(sql, appId)

@@ -8,7 +8,7 @@ import { findFn } from '../kinds/fns.ts'
 import type { PendingSecretsCommand, SecretsCommand } from '../kinds/secrets.ts'
 import { number, type Rows, type Tx, text } from '../rows.ts'
 
-/** `secret_changes` has the last release before each change by hand. `fn_name` may be `''`. */
+/** `secret_changes` has the newest release at each change by hand. `fn_name` may be `''`. */
 export const secretsTables = `
 CREATE TABLE IF NOT EXISTS release_secrets (
   fn_id TEXT NOT NULL, version TEXT NOT NULL,
@@ -69,13 +69,13 @@ export function removedSecretsOf(rows: Rows, fnId: string, version: number): Val
 export function noteSecretsByHand(
   tx: Tx,
   step: SecretsCommand | PendingSecretsCommand,
-  lastRelease: number,
+  newestRelease: number,
 ): void {
   const fnName = step.type === 'secrets.prepare' ? step.name : (findFn(tx, step.fnId)?.name ?? '')
   for (const name of [...Object.keys(step.set), ...step.unset]) {
     const key = [step.appId, fnName, name]
     tx.run('DELETE FROM release_secrets WHERE app_id = ? AND fn_name = ? AND name = ?', ...key)
-    tx.run('REPLACE INTO secret_changes VALUES (?, ?, ?, ?)', ...key, lastRelease)
+    tx.run('REPLACE INTO secret_changes VALUES (?, ?, ?, ?)', ...key, newestRelease)
   }
 }
 

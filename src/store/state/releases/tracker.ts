@@ -40,7 +40,7 @@ export function prepareReleases(
   const wasRestoring = command.type === 'app.update' && isRestoring(findApp(tx, command.id))
   return changes => {
     const byApp = Map.groupBy(changes, change => appIdOf(tx, change))
-    const results = [...new Set([...byApp.keys(), ...namedAppIds(tx, command)])].flatMap(appId => {
+    return [...new Set([...byApp.keys(), ...namedAppIds(tx, command)])].flatMap(appId => {
       const app = findApp(tx, appId)
       if (app === undefined) return []
       const history = new History(tx, app)
@@ -53,7 +53,6 @@ export function prepareReleases(
       else applyToHistory(tx, app, history, command, synced)
       return history.changes
     })
-    return results
   }
 }
 
