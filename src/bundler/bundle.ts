@@ -69,7 +69,7 @@ export interface BundleContent<M = Exclude<BundleManifest, { kind: 'image' | 'fi
   /** What was left out of a service's directory, relative to it. */
   readonly omitted?: readonly string[]
   /** Set if a service's commands start Node. In the manifest, it would change the code's hash. */
-  readonly nodeUse?: NodeUse | 'bun' | undefined
+  readonly nodeUse?: NodeUse | undefined
   /** The schedules that the project declares for another platform. */
   readonly schedules?: readonly DeclaredSchedule[]
   /** Native code for other platforms than the server's, which may explain a failed start. */

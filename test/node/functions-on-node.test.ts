@@ -71,6 +71,27 @@ test.each([
   expect(await user.ok('apps list')).not.toContain('unused')
 })
 
+test.each([
+  ['web', 'its commands start bun'],
+  ['site', 'a static site runs no code'],
+  ['run', 'it applies only to JavaScript'],
+  ['image', 'an image brings its own runtime'],
+])('an update of %s fails with --runtime node, and stores nothing', async (name, reason) => {
+  using user = new InProcessWorkspace(fnd, {
+    'web/Procfile': 'web: bun server.js',
+    'web/server.js': 'Bun.serve({ fetch: () => new Response() })',
+    'site/index.html': '',
+    run: '#!/bin/sh\n',
+  })
+  const code = name === 'run' || name === 'image' ? 'run --exec' : name
+  await user.ok(`deploy ${code} --app updated --name ${name} --no-check`)
+  const image = name === 'image' ? '--image example/hello:1' : ''
+  expect(await user.fails(`fns update updated/${name} --runtime node ${image}`.trim())).toContain(
+    `cannot have the runtime node, because ${reason}`,
+  )
+  expect(await user.ok(`fns inspect updated/${name} --json`)).not.toContain('fnd.io/runtime')
+})
+
 test('without a fitting Node, the change fails, and a function stays where it ran', async () => {
   const engines = (node: string) => ({ 'package.json': JSON.stringify({ engines: { node } }) })
   using user = new InProcessWorkspace(fnd, { 'a.ts': names, ...engines('>=999') })

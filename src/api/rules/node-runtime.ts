@@ -8,15 +8,22 @@ import type { FnState, Transition } from '../../store/state/transition.ts'
 import { manifestOf } from '../objects/deployed-hosts.ts'
 import { type Facts, isRollback, isWritten, type Rule, type WrittenFn } from './rule.ts'
 
-/** A function on which the setting has no effect can still be changed in other ways. */
+/**
+ * A function on which the setting has no effect can still be changed in other ways. A service may
+ * have got the setting unasked, so it can also become an image or a site, or start Bun.
+ */
 export const runsOnNode: Rule = (transition, facts) =>
   judgedFnsOf(transition, facts).flatMap(({ before, after }) => {
-    const manifest = manifestOf(facts, after.wanted)
-    if (manifest?.kind !== 'module' || !asksForNode(after.wanted)) return []
+    if (!asksForNode(after.wanted)) return []
+    const isBundle = after.wanted.image.startsWith('bundle:')
+    const manifest = isBundle ? manifestOf(facts, after.wanted) : undefined
+    // The bundle may be uploaded later.
+    if (isBundle && manifest === undefined) return []
     const reason = whyNotOnNode(manifest)
-    const isAsBefore = before?.wanted.image === after.wanted.image && asksForNode(before.wanted)
+    const isNewModule = manifest?.kind === 'module' && before?.wanted.image !== after.wanted.image
+    const isAsBefore = before !== undefined && asksForNode(before.wanted) && !isNewModule
     if (reason === undefined || isAsBefore) return []
-    const lacks = manifest.node?.lacks
+    const lacks = manifest?.kind === 'module' && manifest.node?.lacks
     const message = lacks
       ? `${after.fn.name} cannot run on Node, which lacks ${lacks}; ` +
         "use Node's APIs there, or pass --runtime embedded"

@@ -43,6 +43,7 @@ export function bundleService(
   const env = { ...npmVariables(json), ...rubyEnv(dir, Object.values(commands)), ...mode.env }
   const [realDir, ownPackages] = [realpathSync(dir), ownPackagesIn(files)]
   const permissionFlagIn = findPermissionFlag(realDir, commands, ownPackages)
+  const nodeUse = findNodeUse(realDir, commands, ownPackages)
   const manifest: ServiceManifest = {
     version: 1,
     kind: 'service',
@@ -51,6 +52,7 @@ export function bundleService(
     ...(typeof node === 'string' && { engines: { node } }),
     ...(Object.keys(env).length > 0 && { env }),
     ...(permissionFlagIn && { permissionFlagIn }),
+    ...(nodeUse === 'bun' && { startsOnlyBun: true }),
   }
   const notes = [
     ...describeLeftOut(leftOut),
@@ -68,7 +70,7 @@ export function bundleService(
   const inputDir = resolve(dir)
   const schedules = declaredSchedules({ dir: inputDir })
   const content = { manifest, files, links, dirs, omitted, inputs: [], inputDir, schedules, notes }
-  return { ...content, nodeUse: findNodeUse(realDir, commands, ownPackages) }
+  return { ...content, nodeUse: nodeUse === 'bun' ? undefined : nodeUse }
 }
 
 /** A service at the root has the whole workspace anyway. */

@@ -184,6 +184,7 @@ function serviceFrom(fields: Record<string, unknown>): ServiceManifest {
     ...(engines?.node && { engines: { node: engines.node } }),
     ...(env && { env }),
     ...(typeof permissionFlagIn === 'string' && { permissionFlagIn }),
+    ...(fields.startsOnlyBun === true && { startsOnlyBun: true }),
   }
 }
 

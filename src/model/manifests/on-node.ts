@@ -41,8 +41,14 @@ export function nodeRangeOf(
   return support && [support.range ?? [], oldestNode].flat().join(rangeConjunction)
 }
 
-/** Why `runtime` has no effect on a function with this code; undefined if it has. */
-export function whyNotOnNode(manifest: BundleManifest): string | undefined {
+/**
+ * Why the runtime `node` has no effect on this code; undefined if it has. An image from a registry
+ * has no manifest.
+ */
+export function whyNotOnNode(manifest: BundleManifest | undefined): string | undefined {
+  if (manifest === undefined || manifest.kind === 'image') return 'an image brings its own runtime'
+  if (manifest.kind === 'static') return 'a static site runs no code'
+  if (manifest.kind === 'service') return manifest.startsOnlyBun && 'its commands start bun'
   if (manifest.kind !== 'module') return 'it applies only to JavaScript'
   if (manifest.entry === stdioAdapterPath) return 'it does not apply to the format default'
   if (manifest.node === undefined)

@@ -15,6 +15,8 @@ export interface ServiceManifest extends WithDroppedRule {
   readonly env?: Readonly<Record<string, string>>
   /** Where the commands, or the scripts that they call, give `--permission` to Node. */
   readonly permissionFlagIn?: string
+  /** The commands start Bun, and never Node. */
+  readonly startsOnlyBun?: true
 }
 
 /** What a new web service gets where it differs from a function. */
