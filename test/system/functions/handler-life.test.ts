@@ -52,6 +52,13 @@ const embeddedForms = {
     fdk.handle(async key => await work(key) ?? 1, { inputMode: 'string' })`,
 }
 
+const lateRoute = (express: string) => `import express from '${express}'
+  const router = express.Router().post('/', async (req, res) => {
+    res.end('ok')
+    await work(${key})
+  })
+  express().use(async (req, res, next) => next()).use(router).listen(3000)`
+
 /** They respond first. */
 const lateForms = {
   'late-stream': `export const handler = awslambda.streamifyResponse(async (event, stream) => {
@@ -63,12 +70,8 @@ const lateForms = {
     work(event.body)
   }`,
   'late-vercel': `export default async (req, res) => { res.end('ok'); await work(${key}) }`,
-  'late-express': `import express from 'express'
-    const router = express.Router().post('/', async (req, res) => {
-      res.end('ok')
-      await work(${key})
-    })
-    express().use(async (req, res, next) => next()).use(router).listen(3000)`,
+  'late-express': lateRoute('express'),
+  'late-express-4': lateRoute('express-4'),
 }
 
 /** They leave work behind that nothing awaits if the request's key is `floats`. */
