@@ -47,6 +47,15 @@ export class DiscardPrompt {
     await this.confirm(discards.map(({ warning }) => warning))
   }
 
+  /** For a command with a question of its own, which must show these warnings with it. */
+  async takeWarnings(client: FndClient, fnIds: readonly string[]): Promise<string[]> {
+    if (!this.asks || fnIds.length === 0) return []
+    const discards = await listDiscards(client, { fn_ids: fnIds.join(), restart: 'false' })
+    const warnings = discards.map(({ warning }) => warning)
+    for (const warning of warnings) this.#shown.add(warning)
+    return warnings
+  }
+
   withoutShown(lines: readonly string[]): string[] {
     return lines.filter(line => !this.#shown.has(line))
   }

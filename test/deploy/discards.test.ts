@@ -50,6 +50,8 @@ test('each command asks on a terminal, and is refused in a script', async () => 
       stderr: expect.stringMatching(/discards .* shop\.sqlite3.*pass --yes/s),
     })
   }
+  const removal = await runOnTerminal(fnd, user, 'apps rm shop --recursive', 'no')
+  expect(removal.screen).toMatch(/discards .* shop\.sqlite3.*Type "shop"/s)
   expect(await user.get('/t/shop/web/')).toBe(database)
   expect(await user.get('/t/shop/plain')).toBe('plain')
 

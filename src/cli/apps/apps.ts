@@ -185,9 +185,17 @@ async function removeApp(
     .filter(Boolean)
     .join(', ')
   if (losses !== '') {
-    const advice = keys === undefined ? '' : `\n${exportAdvice(app.name)}`
+    const advice = keys === undefined ? '' : `\n${await exportAdvice(client, app.name, app.id)}`
     const loss = `This deletes the app ${app.name} with ${losses}. Volumes are kept.${advice}`
-    await requireConsent(session, { loss, action: 'deleting an app', word: app.name })
+    const databases = await session.discards.takeWarnings(
+      client,
+      fns.map(({ id }) => id),
+    )
+    await requireConsent(session, {
+      loss: [loss, ...databases].join('\n'),
+      action: 'deleting an app',
+      word: app.name,
+    })
   }
   const queues = (await listBacklogs(client)).filter(
     one => !one.deleted && one.function?.startsWith(`${app.name}/`),

@@ -64,6 +64,10 @@ export async function confirmLossOfSecrets(
   await requireConsent(session, { loss, action: 'deleting secrets', word: 'delete' })
 }
 
-export function exportAdvice(app: string): string {
-  return `To save the keys first, run: fnd redis export ${app} ${app}.resp`
+/** The keys of a Redis that is turned off can only be exported once it is on again. */
+export async function exportAdvice(client: FndClient, app: string, appId: string): Promise<string> {
+  const response = await client.open('GET /fnd/v1/apps/:app_id/redis', { app_id: appId })
+  const isOff = response.ok && !(await response.json()).enabled
+  const enable = isOff ? `fnd redis enable ${app} && ` : ''
+  return `To save the keys first, run: ${enable}fnd redis export ${app} ${app}.resp`
 }

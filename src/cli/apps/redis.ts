@@ -57,7 +57,8 @@ export function addRedis(program: CliCommand): void {
       const input = await appInput(session, app)
       const keys = deletesKeys ? await describeKeys(client, input.app_id) : undefined
       if (keys !== undefined) {
-        const loss = `This deletes ${keys} of ${app}.\n${exportAdvice(app)}`
+        const advice = await exportAdvice(client, app, input.app_id)
+        const loss = `This deletes ${keys} of ${app}.\n${advice}`
         await requireConsent(session, { loss, action: 'deleting keys', word: app })
       }
       const state = await changeAndWait(session, route, input)

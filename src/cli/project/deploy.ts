@@ -213,10 +213,11 @@ async function confirmLossOfKeys(
   if (client.clusterVersion >= keptKeysSince) return
   const app = await findApp(client, name)
   const keys = app && (await describeKeys(client, app.id))
-  if (keys === undefined) return
+  if (app === undefined || keys === undefined) return
   terminal.note(`warning: "redis: false" deletes ${keys} of ${name}, until all nodes are upgraded`)
   if (isDry) return
-  await requireConsent(session, { loss: exportAdvice(name), action: 'deleting keys', word: name })
+  const loss = await exportAdvice(client, name, app.id)
+  await requireConsent(session, { loss, action: 'deleting keys', word: name })
 }
 
 /** Also true for a function that only `--prune` would remove, which is kept without details. */
