@@ -126,7 +126,7 @@ test('written files are reported, taken over by a volume, and survive crashes', 
   socket.close()
   expect(await work.get(file, { method: 'PUT', body: 'one' })).toBe('')
   await prints('logs notes/web', 'wrote /app/data/notes.db')
-  await work.ok('fns update notes/web --volume data')
+  await work.ok('fns update notes/web --volume data --yes')
   expect(await work.get(file)).toBe('one')
   expect(await work.ok('exec notes/web -- stat -c %u:%a data data/seed')).toBe(
     '1001:750\n1001:600\n',

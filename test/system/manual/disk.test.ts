@@ -63,7 +63,7 @@ async function freeFullDisk(): Promise<void> {
   const call = await enqueue(shop.url('payment'), 'unwanted')
   await fillVolume('1G')
   await operator.run(`export FND_URL=${n3.url}
-    ${freeing.command('fns rm')} old/payment
+    fnd fns rm old/payment
     ${freeing.command('apps rm')} old
     ${freeing.command('calls cancel')} ${call.id} --yes`)
   await operator.run(volumes('Deleting').block('*.csv'), confirmed)

@@ -133,7 +133,8 @@ export class Operator implements AsyncDisposable {
   /** Runs the command that `fnd status` prints for a former home, and returns its output. */
   async rescueFilesLeftOn(node: Fnd): Promise<string> {
     const pattern = new RegExp(`fnd volumes rescue \\S+ ${node.dataDir}/[^"]+`)
-    return this.run((await this.statusShows(pattern)).replace('<app/fn>', 'shop/web'))
+    const command = (await this.statusShows(pattern)).replace('<app/fn>', 'shop/web')
+    return this.run(`${command} --yes`)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
