@@ -23,6 +23,7 @@ import type { Packs } from '../cluster/files/packs.ts'
 import type { StoredSnapshot, Volume } from '../model/volumes/volume.ts'
 import { isOnBtrfs } from '../store/disk/btrfs.ts'
 import { ballastBytesOf, spaceForVolumes } from '../store/disk/volume-space.ts'
+import type { Batch } from './copying/write-batch.ts'
 import type { CaptureOptions } from './deps.ts'
 import { isSubvolume } from './disk/btrfs.ts'
 import type { Captured } from './disk/capture.ts'
@@ -120,6 +121,9 @@ export class Directories implements Disposable {
 
   readonly run: VolumeThread['call'] = (name, ...args) =>
     this.#withThread(thread => thread.call(name, ...args))
+
+  /** The writer for `unpackInto`, which keeps the work off the event loop. */
+  readonly writeBatch = (batch: Batch): Promise<void> => this.run('writeBatch', batch)
 
   /** Like `run`, but queued so that periodic checks share one thread. */
   readonly check: VolumeThread['call'] = (name, ...args) =>

@@ -2,6 +2,7 @@
 
 import { assert, FndError } from '../../base/errors.ts'
 import { removeTree } from '../../exec/files/remove-tree.ts'
+import { writeBatch } from '../copying/write-batch.ts'
 import { finishFill } from '../mounting/filling.ts'
 import {
   applyProjectFiles,
@@ -81,6 +82,7 @@ const tasks = {
   hasMatches,
   mergeInto: (source: string, base: string, names: readonly string[], options: MergeOptions) =>
     mergeInto(source, base, names, { ...options, replaceDirectory }),
+  writeBatch,
   removeMatches,
   removeTree,
   allocate,

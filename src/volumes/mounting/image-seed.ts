@@ -6,7 +6,8 @@ import type { ImageFiles } from '../../exec/docker/service/image-files.ts'
 import type { UserIds } from '../../exec/docker/service/plan.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import { targetOf } from '../../model/images/volumes.ts'
-import { unpackInto } from '../copying/archive.ts'
+import { unpackInto } from '../copying/unpack.ts'
+import type { Directories } from '../directories.ts'
 
 export interface ImageSeed {
   readonly spec: FnSpec
@@ -14,14 +15,13 @@ export interface ImageSeed {
   /** The directory to create. */
   readonly draft: string
   readonly isReadOnly?: boolean
-  /** Throws if the disk is too full for more files. */
-  readonly checkRoom: () => void
+  readonly dirs: Pick<Directories, 'checkRoom' | 'writeBatch'>
 }
 
 /** Returns whether the image has prepared the path. Rejects with `FndError` or a system error. */
 export async function copyFromImage(
   docker: DockerRuntime,
-  { spec, path, draft, isReadOnly, checkRoom }: ImageSeed,
+  { spec, path, draft, isReadOnly, dirs }: ImageSeed,
 ): Promise<boolean> {
   const image = await docker.images.ensure(spec)
   await mkdir(draft)
@@ -32,8 +32,9 @@ export async function copyFromImage(
     const withOwners = process.geteuid?.() === 0
     const archive = await files.archiveOf(`${targetOf(image, path)}/.`)
     if (archive !== undefined) {
-      const options = { withOwners, idOffsets, isImage: true }
-      await unpackInto(archive, draft, checkRoom, options).finally(() => archive.destroy())
+      const admit = () => dirs.checkRoom()
+      const options = { admit, write: dirs.writeBatch, withOwners, idOffsets, isImage: true }
+      await unpackInto(archive, draft, options).finally(() => archive.destroy())
     }
     // Unless the image has prepared the directory, its user must be able to write there.
     const isOwnedByRoot = [0, idOffsets.uid].includes((await lstat(draft)).uid)

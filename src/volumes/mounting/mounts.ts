@@ -173,7 +173,7 @@ async function seed(
   const code = join(scratch.dir, 'code')
   const draft = hash === undefined ? code : join(code, path)
   if (hash !== undefined) await cluster.replicator.copy(hash, code)
-  else await copyFromImage(exec.docker, { spec, path, draft, checkRoom: () => dirs.checkRoom() })
+  else await copyFromImage(exec.docker, { spec, path, draft, dirs })
   for (const inner of innerPathsOf(dir, volumePath))
     if (hasDirectory(draft, inner)) await dirs.run('removeTree', join(draft, inner))
   await dirs.run('syncFileSystem', scratch.dir)

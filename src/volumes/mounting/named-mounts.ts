@@ -44,8 +44,7 @@ export async function fillIfEmpty(
   if (existsSync(source) && (gate.isUsedBy(spec.fnName) || !isUnfilled(source))) return
   await using scratch = dirs.scratch(dir)
   const draft = join(scratch.dir, 'image')
-  const checkRoom = () => dirs.checkRoom()
-  const isOfImage = await copyFromImage(docker, { spec, path, draft, isReadOnly, checkRoom })
+  const isOfImage = await copyFromImage(docker, { spec, path, draft, isReadOnly, dirs })
   const hasFiles = readdirSync(draft).length > 0
   if (hasFiles) await dirs.run('syncFileSystem', scratch.dir)
   if (!existsSync(source) && moveUnlessTaken(draft, source)) return

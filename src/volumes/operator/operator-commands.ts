@@ -24,7 +24,6 @@ import {
 import { layoutSetting, mountedDirsOf, volumeNameOf } from '../../model/volumes/volume-settings.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
-import { unpackInto } from '../copying/archive.ts'
 import { type CopyOutcome, isCopyOutcome } from '../copying/outcome.ts'
 import { giveToApp, keptOwnersFor } from '../copying/owners.ts'
 import {
@@ -34,6 +33,7 @@ import {
   tarOfSnapshot,
   type UnwrittenSnapshot,
 } from '../copying/reading.ts'
+import { type UnpackOptions, unpackInto } from '../copying/unpack.ts'
 import { sourceOf } from '../directories.ts'
 import { replaceDirectory } from '../disk/system.ts'
 import { checkMayUseSnapshot, checkStaysApart, planReplacement } from '../groups/checks.ts'
@@ -386,7 +386,7 @@ export class OperatorCommands {
     tar: AsyncIterable<Uint8Array>,
     dir: string,
     limitBytes: number,
-    options: Parameters<typeof unpackInto>[3] = {},
+    options: UnpackOptions = {},
   ): Promise<void> {
     const { dirs } = this.#service
     let roomBytes = limitBytes
@@ -396,7 +396,7 @@ export class OperatorCommands {
       await this.#service.reclaimer.relieveBefore(bytes)
       if (spaceForVolumes(dir).spareBytes < bytes) throw new FndError('disk-full')
     }
-    await unpackInto(tar, dir, admit, options).catch(cause =>
+    await unpackInto(tar, dir, { ...options, admit, write: dirs.writeBatch }).catch(cause =>
       Promise.reject(operationalError(cause, 'volume-refused')),
     )
     await dirs.run('syncFileSystem', dir)

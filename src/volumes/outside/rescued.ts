@@ -13,9 +13,10 @@ import * as is from '../../base/shape.ts'
 import { operationalError } from '../../cluster/files/kind.ts'
 import { PeerUpload } from '../../cluster/link/peer-stream.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
-import { spaceForVolumes } from '../../store/disk/volume-space.ts'
-import { packPath, unpackInto } from '../copying/archive.ts'
+import { packPath } from '../copying/archive.ts'
+import { unpackInto } from '../copying/unpack.ts'
 import type { Directories } from '../directories.ts'
+import { requireSpace } from '../disk/pack-writer.ts'
 import { hasDirectory, moveUnlessTaken } from '../mounting/nesting.ts'
 import { keyPattern, listRescuedSets, type RescuedSet } from './rescued-sets.ts'
 
@@ -72,9 +73,8 @@ export class RescuedFiles {
 
   #receive(key: string, path: string, tar: AsyncIterable<Uint8Array>): Promise<void> {
     return this.#store(key, async draft => {
-      await unpackInto(tar, draft, bytes => {
-        if (spaceForVolumes(draft).spareBytes < bytes) throw new FndError('disk-full')
-      })
+      const admit = (bytes: number) => requireSpace(draft, bytes)
+      await unpackInto(tar, draft, { admit, write: this.#dirs.writeBatch })
       if (!hasDirectory(draft, encodeURIComponent(path))) throw new FndError('invalid-field')
     }).catch(cause => Promise.reject(operationalError(cause, 'volume-failed')))
   }

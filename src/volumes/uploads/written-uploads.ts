@@ -13,7 +13,8 @@ import { PeerUpload } from '../../cluster/link/peer-stream.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import { claimFileOf, writtenUploadsDirOf } from '../../exec/docker/files/upload-claims.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
-import { entriesOfPath, packEntries, unpackInto } from '../copying/archive.ts'
+import { entriesOfPath, packEntries } from '../copying/archive.ts'
+import { unpackInto } from '../copying/unpack.ts'
 import type { Directories } from '../directories.ts'
 import { moveUnlessTaken } from '../mounting/nesting.ts'
 import { listUploadSets, type UploadSet } from './sets.ts'
@@ -78,7 +79,8 @@ export class WrittenUploads {
       if (spaceForVolumes(scratch.dir).spareBytes < bytes) throw new FndError('disk-full')
     }
     const withOwners = process.geteuid?.() === 0
-    await unpackInto(tar, scratch.dir, admit, { isExact: true, withOwners })
+    const write = this.#dirs.writeBatch
+    await unpackInto(tar, scratch.dir, { admit, write, isExact: true, withOwners })
     await this.#dirs.run('syncFileSystem', scratch.dir)
     await makeDir(this.root, 0o700)
     // During a move, two nodes may send each other the same set, and both would then delete it.

@@ -6,8 +6,8 @@ import { basename, dirname, join, posix, resolve } from 'node:path'
 import { CliError } from '../../../base/cli-error.ts'
 import { streamOf } from '../../../base/streams/adapters.ts'
 import { checkLocalName } from '../../../bundler/platform.ts'
-import { unpackInto } from '../../../volumes/copying/archive.ts'
 import { describeChange } from '../../../volumes/copying/outcome.ts'
+import { unpackInto } from '../../../volumes/copying/unpack.ts'
 import { type Merged, mergeInto } from '../../../volumes/disk/merge.ts'
 import type { Session } from '../../session.ts'
 import { type FoundVolume, requireShared, requireVolume } from './find.ts'
@@ -116,7 +116,7 @@ async function receive(
   const draft = await mkdtemp(join(isDirectory ? target : dirname(target), '.fnd-'))
   using _ = session.terminal.interrupts.defer(() => rmSync(draft, { recursive: true, force: true }))
   try {
-    await unpackInto(tar, draft, undefined, { checkName: checkLocalName })
+    await unpackInto(tar, draft, { checkName: checkLocalName })
     await confirmOverwrites(session, draft, target)
     return mergeInto(draft, target, [])
   } catch (cause) {
