@@ -1,6 +1,13 @@
 /** A sorted set of strings, in short chunks so that an insertion moves few others. */
 const chunkMax = 256
 
+/** The keys from the index `from` to before `to`, of which there is at least one. */
+export interface KeySlice {
+  readonly keys: readonly string[]
+  readonly from: number
+  readonly to: number
+}
+
 export class SortedKeys {
   readonly #chunks: string[][] = [[]]
 
@@ -43,6 +50,21 @@ export class SortedKeys {
     return keys
   }
 
+  /**
+   * Some keys at the start of the range `start <= key < end`, or in reverse at its end. Undefined if
+   * it has none.
+   */
+  first(start: string, end: string, isReverse: boolean): KeySlice | undefined {
+    const at = this.#chunkFor(isReverse ? end : start)
+    const neighbour = this.#chunks[isReverse ? at - 1 : at + 1]
+    const slice =
+      sliceOfSorted(this.#chunks[at] as string[], start, end) ??
+      (neighbour && sliceOfSorted(neighbour, start, end))
+    // The caller gets a copy, which later changes leave alone.
+    const keys = slice?.keys.slice(slice.from, slice.to)
+    return keys && { keys, from: 0, to: keys.length }
+  }
+
   /** The last key before `key`. */
   previous(key: string): string | undefined {
     const at = this.#chunkFor(key)
@@ -61,6 +83,18 @@ export class SortedKeys {
     }
     return low
   }
+}
+
+/** The keys with `start <= key < end`. Undefined if there are none. */
+export function sliceOfSorted(
+  keys: readonly string[],
+  start: string,
+  end: string,
+): KeySlice | undefined {
+  if (keys.length === 0) return undefined
+  const from = (keys[0] as string) >= start ? 0 : positionOf(keys, start)
+  const to = (keys[keys.length - 1] as string) < end ? keys.length : positionOf(keys, end)
+  return from < to ? { keys, from, to } : undefined
 }
 
 /** The position at which `key` is, or would be inserted. */

@@ -79,10 +79,22 @@ export function adapt(reply: TypedReply, protocol: Protocol): Reply {
   }
 }
 
+/** What lies between the end of one item and a bulk string of each length. */
+const bulkStarts = Array.from({ length: 256 }, (_, length) => `\r\n$${length}\r\n`)
+
+/** A bulk string adds only two parts to the text, because each is visited again when it is sent. */
 function encodeAll(header: string, items: Replies, protocol: Protocol): Bytes {
-  let text = `${header}\r\n`
-  for (const item of items) text += encodeReply(item, protocol)
-  return text
+  let text = header
+  let isLineOpen = true
+  for (const item of items) {
+    const start = isLineOpen && typeof item === 'string' ? bulkStarts[item.length] : undefined
+    if (start !== undefined) text = text + start + item
+    else if (typeof item === 'string')
+      text += `${isLineOpen ? '\r\n' : ''}$${item.length}\r\n${item}`
+    else text += (isLineOpen ? '\r\n' : '') + encodeReply(item, protocol)
+    isLineOpen = typeof item === 'string'
+  }
+  return isLineOpen ? `${text}\r\n` : text
 }
 
 export function encodeReply(reply: Reply, protocol: Protocol): Bytes {

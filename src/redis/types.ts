@@ -41,8 +41,21 @@ export interface Rows {
   get(key: Bytes): Bytes | undefined
   put(key: Bytes, value: Bytes): void
   delete(key: Bytes): void
-  /** The rows with `start <= key < end`. Do not write while iterating. */
-  range(start: Bytes, end: Bytes, isReverse?: boolean): Iterable<readonly [Bytes, Bytes]>
+  /**
+   * The rows with `start <= key < end`, without the first `cut` bytes of their keys. A write ends
+   * the validity of the cursor.
+   */
+  range(start: Bytes, end: Bytes, isReverse?: boolean, cut?: number): RowCursor
+}
+
+/** Begins before the first row. An iterator would cost more than reading a row from memory. */
+export interface RowCursor {
+  readonly key: Bytes
+  readonly value: Bytes
+  /** Moves to the next row, and returns whether there is one. */
+  next(): boolean
+  /** Passes rows without reading them, and returns how many there were. */
+  skip(count: number): number
 }
 
 export interface ExecutionLimits {

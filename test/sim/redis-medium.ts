@@ -1,6 +1,6 @@
 /** The Redis rows on a simulated disk. A crash may or may not keep the transaction in progress. */
 import { SortedKeys } from '../../src/base/sorted-keys.ts'
-import type { StoredRows } from '../../src/redis/replication/rows/ranges.ts'
+import type { StoredRows } from '../../src/redis/replication/rows/stored-runs.ts'
 import type { Bytes } from '../../src/store/redis/codec.ts'
 import type { RowChanges } from '../../src/store/redis/records.ts'
 import type { Prng } from './prng.ts'

@@ -84,8 +84,8 @@ const lrange: Command = (db, [, key, startText, stopText]) => {
   const list = openList(db, key)
   const [offset, count] = sliceOf(start, stop, list.size)
   const fromRight = list.size - offset - count
-  if (offset <= fromRight) return take(list.items(false), count, offset)
-  return take(list.items(true), count, fromRight).reverse()
+  if (offset <= fromRight) return list.slice({ isReverse: false, offset, count })
+  return list.slice({ isReverse: true, offset: fromRight, count }).reverse()
 }
 
 const ltrim: Command = (db, [, key, startText, stopText]) => {

@@ -49,7 +49,7 @@ function scoreReply(score: Bytes | undefined): Reply {
 }
 
 const withScore = ([member, score]: Entry) => [member, scoreReply(score)]
-const membersOf = (entries: readonly Entry[]) => entries.map(([member]) => member)
+const membersOf = (entries: readonly Entry[]) => entries.map(entry => entry[0])
 
 function entriesReply(entries: readonly Entry[], hasScores: boolean): Reply {
   return hasScores ? pairs(entries.flatMap(withScore)) : membersOf(entries)
@@ -149,7 +149,7 @@ function select(db: Keyspace, [key = '', from = '', to = '']: Args, selection: S
   const spanIn = isReverse ? parseSpan(kind, to, from) : parseSpan(kind, from, to)
   const source = openSortedSet(db, key)
   if (offset < 0 || source.size === 0) return []
-  return take(source.between(spanIn(source), isReverse), count < 0 ? Infinity : count, offset)
+  return source.slice(spanIn(source), { isReverse, offset, count: count < 0 ? Infinity : count })
 }
 
 /** Where `fixed` is missing, options choose the kind and direction. */

@@ -82,6 +82,10 @@ export class Reader {
     return this.bytes.slice(this.at - length, this.at)
   }
 
+  skip(length: number): void {
+    this.at += length
+  }
+
   sized(): Bytes {
     return this.take(this.varint())
   }
@@ -101,6 +105,12 @@ export function unpack(bytes: Bytes): Bytes[] {
   const items: Bytes[] = []
   for (const reader = new Reader(bytes); !reader.isDone;) items.push(reader.sized())
   return items
+}
+
+export function countPacked(bytes: Bytes): number {
+  let count = 0
+  for (const reader = new Reader(bytes); !reader.isDone; count++) reader.skip(reader.varint())
+  return count
 }
 
 const longestName = 1024

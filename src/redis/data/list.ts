@@ -1,8 +1,9 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { EventName } from '../events.ts'
-import { pack, readUint, uint56, unpack } from './encoding.ts'
+import { countPacked, pack, readUint, uint56, unpack } from './encoding.ts'
 import type { Head, Keyspace } from './keyspace.ts'
 import type { OrderedRows } from './ordered-rows.ts'
+import type { Window } from './store.ts'
 
 export interface Chunk {
   readonly position: number
@@ -11,7 +12,7 @@ export interface Chunk {
 }
 
 /** A push rewrites a chunk, so chunks are small. */
-const mostItems = 32
+export const mostChunkItems = 32
 const mostBytes = 1024
 /** What an item takes in memory beside its bytes. */
 const itemOverhead = 32
@@ -25,7 +26,7 @@ function bytesOf(items: readonly Bytes[]): number {
 
 function isOverfull(items: readonly Bytes[]): boolean {
   if (items.length <= 1) return false
-  return items.length > mostItems || bytesOf(items) > mostBytes
+  return items.length > mostChunkItems || bytesOf(items) > mostBytes
 }
 
 /** A list in chunks. The head has the outermost positions, so the ends need no search. */
@@ -64,18 +65,44 @@ export class List {
 
   /** The chunks from one end. Only the outermost may be empty. */
   *chunks(isFromRight: boolean): Generator<Chunk> {
+    for (const [position, packed] of this.packedChunks(isFromRight))
+      yield { position, items: this.unpack(packed) }
+  }
+
+  private *packedChunks(isFromRight: boolean): Generator<[position: number, packed: Bytes]> {
     if (this.size === 0) return
-    const first = this.read(isFromRight ? this.right : this.left)
-    this.db.store.charge(0, first.items.length * itemOverhead)
-    yield first
+    const { rows } = this
+    const first = isFromRight ? this.right : this.left
+    yield [first, rows.get(uint56(first)) ?? '']
     const start = uint56(this.left + (isFromRight ? 0 : 1))
     const end = uint56(this.right + (isFromRight ? 0 : 1))
-    const { db } = this
-    for (const [key, value] of this.rows.range(start, end, isFromRight)) {
-      const items = unpack(value)
-      db.store.charge(items.length / 8, items.length * itemOverhead)
-      yield { position: readUint(key, 0, 7), items }
+    for (const row of rows.range(start, end, isFromRight)) yield [readUint(row[0], 0, 7), row[1]]
+  }
+
+  private unpack(packed: Bytes): Bytes[] {
+    const items = unpack(packed)
+    this.db.store.charge(items.length / 8, items.length * itemOverhead)
+    return items
+  }
+
+  slice({ isReverse, offset, count }: Window): Bytes[] {
+    const found: Bytes[] = []
+    if (count <= 0) return found
+    let at = offset
+    for (const chunk of this.packedChunks(isReverse)) {
+      const length = at > 0 ? countPacked(chunk[1]) : Infinity
+      if (at >= length) {
+        this.db.store.release(chunk[1].length)
+        at -= length
+        continue
+      }
+      const items = this.unpack(chunk[1])
+      if (isReverse) items.reverse()
+      while (at < items.length && found.length < count) found.push(items[at++] as Bytes)
+      if (found.length === count) break
+      at = 0
     }
+    return found
   }
 
   push(values: readonly Bytes[], isRight: boolean): void {

@@ -6,7 +6,7 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import { hashed } from './encoding.ts'
 import { addSpan, covers, type Span, splitSpan, subtractSpan } from './spans.ts'
-import type { Row, Store } from './store.ts'
+import type { Row, Store, Visitor, Window } from './store.ts'
 
 /** What these rows need of their key's head. */
 interface Owner {
@@ -74,6 +74,18 @@ export class OrderedRows {
     const parts = splitSpan(span, this.head.hidden)
     for (const { start, end, isCovered } of isReverse ? parts.reverse() : parts) {
       yield* this.store.range(isCovered ? this.interim : this.prefix, start, end, isReverse)
+    }
+  }
+
+  /** See `Store.visit`. */
+  visit(span: Span, { isReverse, offset, count }: Window, visit: Visitor): void {
+    const parts = splitSpan(span, this.head.hidden)
+    let rows = 0
+    for (const part of isReverse ? parts.reverse() : parts) {
+      const left = count - Math.max(0, rows - offset)
+      if (left <= 0) return
+      const window = { isReverse, offset: Math.max(0, offset - rows), count: left }
+      rows += this.store.visit(part.isCovered ? this.interim : this.prefix, part, window, visit)
     }
   }
 

@@ -3,7 +3,7 @@ import { Dictionary, type Entry, rowValueOf } from './dictionary.ts'
 import { hashed, isLong, shorten } from './encoding.ts'
 import type { OrderedRows } from './ordered-rows.ts'
 import { covers, type Span } from './spans.ts'
-import { type Row, take } from './store.ts'
+import { type Row, take, type Window } from './store.ts'
 
 /** No score begins with two such bytes. */
 export const everything: Span = { start: '', end: '\xff\xff' }
@@ -11,6 +11,10 @@ export const everything: Span = { start: '', end: '\xff\xff' }
 /** Where a member lies in the order. */
 export function positionOf(member: Bytes, score: Bytes): Bytes {
   return score + shorten(member)
+}
+
+function entryAt(position: Bytes, longMember: Bytes): Entry {
+  return [longMember || position.slice(8), position.slice(0, 8)]
 }
 
 /** A dictionary whose values are sortable scores. A large one also has rows in their order. */
@@ -56,7 +60,7 @@ export class SortedSet extends Dictionary {
   *between({ start, end }: Span, isReverse = false): Generator<Entry> {
     if (!this.inline) {
       for (const [position, long] of this.order.range(start, end, isReverse)) {
-        yield [long || position.slice(8), position.slice(0, 8)]
+        yield entryAt(position, long)
       }
       return
     }
@@ -67,6 +71,14 @@ export class SortedSet extends Dictionary {
     }
     found.sort(([a], [b]) => (a < b === isReverse ? 1 : -1))
     for (const [, entry] of found) yield entry
+  }
+
+  /** The entries of a window within a span. */
+  slice(span: Span, window: Window): Entry[] {
+    if (this.inline) return take(this.between(span, window.isReverse), window.count, window.offset)
+    const entries: Entry[] = []
+    this.order.visit(span, window, (position, long) => entries.push(entryAt(position, long)))
+    return entries
   }
 
   /** Where scores differ, a range of names is the first run of members within it, as in Redis. */
@@ -92,8 +104,8 @@ export class SortedSet extends Dictionary {
   /** Walks from the nearer end. The range must lie within the set. */
   byRank(offset: number, count: number, isReverse: boolean): Entry[] {
     const fromOtherEnd = this.size - offset - count
-    if (offset <= fromOtherEnd) return take(this.between(everything, isReverse), count, offset)
-    return take(this.between(everything, !isReverse), count, fromOtherEnd).reverse()
+    if (offset <= fromOtherEnd) return this.slice(everything, { isReverse, offset, count })
+    return this.slice(everything, { isReverse: !isReverse, offset: fromOtherEnd, count }).reverse()
   }
 
   private get mostDeleted(): number {

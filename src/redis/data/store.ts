@@ -1,16 +1,27 @@
 import type { Bytes } from '../../store/redis/codec.ts'
-import type { Rows } from '../types.ts'
+import type { RowCursor, Rows } from '../types.ts'
 import { after, readUint, uint32 } from './encoding.ts'
 import { Abort } from './failure.ts'
+import type { Span } from './spans.ts'
 import { LongWork, type WorkLimits } from './work.ts'
 
 export type Row = readonly [Bytes, Bytes]
+
+/** A part of a sequence, which is counted from the sequence's end if it is reversed. */
+export interface Window {
+  readonly isReverse: boolean
+  readonly offset: number
+  readonly count: number
+}
+
+export type Visitor = (key: Bytes, value: Bytes) => void
 
 const mebibyte = 2 ** 20
 /** A row travels in one log entry, of at most 8 MiB. Only the entry of a stream can be larger. */
 const rowBytesMax = 7.5 * mebibyte
 const mostTrackedRows = 100_000
 const mostPageRows = 100_000
+const mostSkippedAtOnce = 1024
 /** A node publishes the messages of a request in one step. */
 const mostMessageBytes = 5 * mebibyte
 /** What a row or message adds to a log entry beside its content. */
@@ -96,11 +107,38 @@ export class Store {
   /** The rows under `prefix` with `start <= key < end`. All keys are without the prefix. */
   *range(prefix: Bytes, start = '', end?: Bytes, isReverse = false): Generator<Row> {
     if (end !== undefined && start >= end) return
-    const last = end === undefined ? after(prefix) : prefix + end
-    for (const [key, value] of this.rows.range(prefix + start, last, isReverse)) {
-      this.charge(1, key.length + value.length)
-      yield [key.slice(prefix.length), value]
+    for (const cursor = this.open(prefix, start, end, isReverse); cursor.next();) {
+      const { key, value } = cursor
+      this.charge(1, prefix.length + key.length + value.length)
+      yield [key, value]
     }
+  }
+
+  /**
+   * Like `range`, but faster for many rows: it passes `offset` rows unread, and then visits up to
+   * `count`. Returns how many rows it has passed or visited.
+   */
+  visit(prefix: Bytes, { start, end }: Span, window: Window, visit: Visitor): number {
+    const { isReverse, offset, count } = window
+    const cursor = this.open(prefix, start, end, isReverse)
+    let rows = 0
+    while (rows < offset) {
+      const skipped = cursor.skip(Math.min(offset - rows, mostSkippedAtOnce))
+      if (skipped === 0) return rows
+      this.charge(skipped)
+      rows += skipped
+    }
+    for (; rows < offset + count && cursor.next(); rows++) {
+      const { key, value } = cursor
+      this.charge(1, prefix.length + key.length + value.length)
+      visit(key, value)
+    }
+    return rows
+  }
+
+  private open(prefix: Bytes, start: Bytes, end: Bytes | undefined, isReverse: boolean): RowCursor {
+    const last = end === undefined ? after(prefix) : prefix + end
+    return this.rows.range(prefix + start, last, isReverse, prefix.length)
   }
 
   /**

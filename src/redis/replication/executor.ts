@@ -37,8 +37,8 @@ import {
   replyToFailure,
 } from './refusals.ts'
 import { Overlay } from './rows/overlay.ts'
-import type { StoredRows } from './rows/ranges.ts'
 import { type Apps, Spaces } from './rows/spaces.ts'
+import type { StoredRows } from './rows/stored-runs.ts'
 import { Sweeper } from './sweeper.ts'
 import { UnservedWaiters } from './unserved-waiters.ts'
 import { applyWatches } from './watches.ts'

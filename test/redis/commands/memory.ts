@@ -8,6 +8,7 @@ import type {
   ExecutionLimits,
   Protocol,
   Request,
+  RowCursor,
   Rows,
 } from '../../../src/redis/types.ts'
 import type { Bytes } from '../../../src/store/redis/codec.ts'
@@ -76,14 +77,27 @@ export class MemoryRows implements Rows {
     this.put(key, undefined)
   }
 
-  *range(start: Bytes, end: Bytes, isReverse = false): Generator<[Bytes, Bytes]> {
+  range(start: Bytes, end: Bytes, isReverse = false, cut = 0): RowCursor {
     const [first, last] = [this.positionOf(start), this.positionOf(end) - 1]
     const writes = this.undo.length
-    for (let step = 0; step <= last - first; step++) {
-      const key = this.keys[isReverse ? last - step : first + step] as Bytes
-      yield [key, this.get(key) as Bytes]
-      if (this.undo.length !== writes) throw new Error('a row was written during a range')
+    let step = 0
+    const cursor = {
+      key: '',
+      value: '',
+      next: (): boolean => {
+        if (this.undo.length !== writes) throw new Error('a row was written during a range')
+        if (step > last - first) return false
+        const key = this.keys[isReverse ? last - step++ : first + step++] as Bytes
+        Object.assign(cursor, { key: key.slice(cut), value: this.get(key) })
+        return true
+      },
+      skip: (count: number): number => {
+        let skipped = 0
+        while (skipped < count && cursor.next()) skipped++
+        return skipped
+      },
     }
+    return cursor
   }
 }
 

@@ -8,7 +8,7 @@ import {
   readOrEmpty,
 } from '../../../linux/own-cgroups.ts'
 import { Refusal } from '../refusals.ts'
-import type { StoredRows } from '../rows/ranges.ts'
+import type { StoredRows } from '../rows/stored-runs.ts'
 
 /** A request that exhausted one leader's memory would be sent to the next. */
 const freeBytesMin = 128 * 2 ** 20

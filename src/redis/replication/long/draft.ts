@@ -6,8 +6,9 @@ import { Database } from 'bun:sqlite'
 import { assert } from '../../../base/errors.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import { forEachEffect } from '../../../store/redis/entry.ts'
-import type { Rows } from '../../types.ts'
-import { MergedRanges, type StoredRows } from '../rows/ranges.ts'
+import type { RowCursor, Rows } from '../../types.ts'
+import { MergedRanges } from '../rows/ranges.ts'
+import type { StoredRows } from '../rows/stored-runs.ts'
 
 interface Change {
   readonly key: Bytes
@@ -33,15 +34,15 @@ function openTable() {
   const db = new Database(':memory:')
   db.run(`PRAGMA page_size = 16384; PRAGMA journal_mode = OFF; PRAGMA temp_store = MEMORY; BEGIN;
     CREATE TABLE changes (key TEXT PRIMARY KEY, is_own INTEGER, value) WITHOUT ROWID`)
-  const live = 'SELECT key FROM changes WHERE value IS NOT NULL AND'
+  const live = 'SELECT key FROM changes WHERE value IS NOT NULL AND key >= ? AND key < ?'
   return {
     db,
     get: db.query<Pick<Change, 'value'>, [Bytes]>('SELECT value FROM changes WHERE key = ?'),
     put: db.query<never, [Bytes, boolean, Change['value']]>(
       'REPLACE INTO changes VALUES (?, ?, ?)',
     ),
-    next: db.query<Pick<Change, 'key'>, [Bytes]>(`${live} key >= ? ORDER BY key LIMIT 1`),
-    previous: db.query<Pick<Change, 'key'>, [Bytes]>(`${live} key < ? ORDER BY key DESC LIMIT 1`),
+    first: db.query<Pick<Change, 'key'>, [Bytes, Bytes]>(`${live} ORDER BY key LIMIT 1`),
+    last: db.query<Pick<Change, 'key'>, [Bytes, Bytes]>(`${live} ORDER BY key DESC LIMIT 1`),
     own: db.query<Change, []>('SELECT key, value FROM changes WHERE is_own ORDER BY key'),
   }
 }
@@ -62,12 +63,21 @@ export class Draft implements Rows, Disposable {
 
   /** `effects` are earlier changes that may not be on disk. */
   constructor(ports: DraftPorts, effects: Bytes) {
-    const { next, previous } = this.#table
+    const { first, last } = this.#table
     this.#ports = ports
     this.#ranges = new MergedRanges(ports.stored, {
-      liveKeys: { next: key => next.get(key)?.key, previous: key => previous.get(key)?.key },
-      isDeleted: key => this.get(key) === undefined,
-      get: key => this.get(key),
+      liveKeys: {
+        first: (start, end, isReverse) => {
+          const found = (isReverse ? last : first).get(start, end)
+          return found === null ? undefined : { keys: [found.key], from: 0, to: 1 }
+        },
+      },
+      hasDeletions: () => this.#deletions > 0,
+      isDeleted: key => {
+        this.countWork(1, 0)
+        return this.#table.get.get(key)?.value === null
+      },
+      liveValue: key => this.get(key) as Bytes,
     })
     forEachEffect(effects, (key, value) => this.#change(key, value, false))
   }
@@ -90,12 +100,12 @@ export class Draft implements Rows, Disposable {
     this.#change(key, undefined, true)
   }
 
-  range(start: Bytes, end: Bytes, isReverse = false): Generator<readonly [Bytes, Bytes]> {
+  range(start: Bytes, end: Bytes, isReverse?: boolean, cut?: number): RowCursor {
     if (!this.#isIndexed && this.#deletions > unindexedDeletionsMax) {
       this.#table.db.run('CREATE INDEX live ON changes (key) WHERE value IS NOT NULL')
       this.#isIndexed = true
     }
-    return this.#ranges.range(start, end, isReverse)
+    return this.#ranges.range(start, end, isReverse, cut)
   }
 
   /** Ends the request without changes. No row may be read afterwards. */

@@ -9,10 +9,12 @@ import { type Bytes, copyOf } from '../../../store/redis/codec.ts'
 import type { RedisDb } from '../../../store/redis/db.ts'
 import type { RedisPosition } from '../../../store/redis/position.ts'
 import { fitsArity, nameOf } from '../../command-table.ts'
+import { sliceOf } from '../../commands/arguments.ts'
 import { definitionOf, runCommand, withoutBlocking } from '../../commands/dispatch.ts'
 import { AppData } from '../../data/app-data.ts'
 import { hashed } from '../../data/encoding.ts'
 import { headsPrefixOf, type Keyspace, liveStringIn } from '../../data/keyspace.ts'
+import { mostChunkItems } from '../../data/list.ts'
 import { totalsRow } from '../../data/totals.ts'
 import { LongWork, leaveToExecutor, smallWork } from '../../data/work.ts'
 import { encodeReply } from '../../reply.ts'
@@ -124,7 +126,9 @@ export class AppliedRows implements Rows, ExecutionContext {
         let reply = this.#replyToPlainGet(args, database, protocol)
         if (reply === undefined) {
           app ??= new AppData(this, database)
-          reply = replyTo(args, app.database(database), protocol)
+          const keys = app.database(database)
+          if (needsRange(args, keys)) break
+          reply = replyTo(args, keys, protocol)
         }
         replies.push(reply)
         bytes += reply.length
@@ -171,6 +175,16 @@ export class AppliedRows implements Rows, ExecutionContext {
     this.#isUnsettled = (this.#read(stagedRow) ?? this.#read(unservedRow)) !== undefined
     this.#position = this.#db.position
   }
+}
+
+/** Recognises the usual listings of large keys early, because an exception costs more than a read. */
+function needsRange(args: Args, keys: Keyspace): boolean {
+  const head = kinds.get(args[0] ?? '') === 'listing' ? keys.find(args[1] ?? '') : undefined
+  if (!head?.id) return false
+  if (head.type !== 'list') return true
+  // Only the chunks at the ends of a list are found without a range.
+  const [, count] = sliceOf(Number(args[2]), Number(args[3]), head.count)
+  return count > mostChunkItems
 }
 
 /** Runs one command that is no script. */

@@ -1,5 +1,5 @@
 /** A set of keys that are sorted only when a range is read. Most reach the disk before that. */
-import { SortedKeys } from '../../../base/sorted-keys.ts'
+import { type KeySlice, SortedKeys } from '../../../base/sorted-keys.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 
 /** This bounds the work that one app's writes can leave to another app's read. */
@@ -20,12 +20,8 @@ export class LiveKeys {
     if (!this.#unsorted.delete(key)) this.#sorted.remove(key)
   }
 
-  next(key: Bytes): Bytes | undefined {
-    return this.#sort().next(key)
-  }
-
-  previous(key: Bytes): Bytes | undefined {
-    return this.#sort().previous(key)
+  first(start: Bytes, end: Bytes, isReverse: boolean): KeySlice | undefined {
+    return this.#sort().first(start, end, isReverse)
   }
 
   #sort(): SortedKeys {

@@ -5,9 +5,10 @@
  */
 import { type Bytes, detached } from '../../../store/redis/codec.ts'
 import { encodeEffect, forEachEffect } from '../../../store/redis/entry.ts'
-import type { Rows } from '../../types.ts'
+import type { RowCursor, Rows } from '../../types.ts'
 import { LiveKeys } from './live-keys.ts'
-import { MergedRanges, type StoredRows } from './ranges.ts'
+import { MergedRanges } from './ranges.ts'
+import type { StoredRows } from './stored-runs.ts'
 
 interface Cell {
   /** Undefined marks a deleted row. */
@@ -28,6 +29,7 @@ export class Overlay implements Rows {
   readonly #cells = new Map<Bytes, Cell>()
   /** The keys of the cells that have a value. */
   readonly #liveKeys = new LiveKeys()
+  #liveCount = 0
   /** The last entry on disk, and the cells that have not been compared with it yet. */
   #durableSequence = -1
   #unvisited: Iterator<[Bytes, Cell]> | undefined
@@ -50,7 +52,8 @@ export class Overlay implements Rows {
         const cell = this.#cells.get(key)
         return cell !== undefined && cell.value === undefined
       },
-      get: key => this.get(key),
+      hasDeletions: () => this.#cells.size > this.#liveCount,
+      liveValue: key => (this.#cells.get(key) as Cell).value as Bytes,
     })
     this.adopt(effects, 0)
   }
@@ -102,14 +105,14 @@ export class Overlay implements Rows {
     this.#change(key, undefined)
   }
 
-  range(start: Bytes, end: Bytes, isReverse = false): Generator<readonly [Bytes, Bytes]> {
-    return this.#ranges.range(start, end, isReverse)
+  range(start: Bytes, end: Bytes, isReverse?: boolean, cut?: number): RowCursor {
+    return this.#ranges.range(start, end, isReverse, cut)
   }
 
   undo(mark: number): void {
     if (mark === this.#journal.length) return
     for (const [key, cell] of this.#journal.splice(mark).reverse()) this.#replace(key, cell)
-    this.#ranges.reset()
+    this.#ranges.forgetSkips()
   }
 
   /** All changes under a prefix that are not known to be on disk. */
@@ -148,7 +151,7 @@ export class Overlay implements Rows {
     this.#addedRows = 0
     if (this.#unvisited === undefined) return
     this.#recent.clear()
-    this.#ranges.reset()
+    this.#ranges.forgetStored()
     for (let left = visits; left > 0; left--) {
       const next = this.#unvisited.next()
       if (next.done) {
@@ -171,6 +174,7 @@ export class Overlay implements Rows {
     else this.#cells.set(key, cell)
     const isLive = cell?.value !== undefined
     if (isLive !== (before?.value !== undefined)) {
+      this.#liveCount += isLive ? 1 : -1
       if (isLive) this.#liveKeys.add(key)
       else this.#liveKeys.remove(key)
     }

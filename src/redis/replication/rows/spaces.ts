@@ -9,7 +9,7 @@ import { isDamageError } from '../../../store/damage/damage.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
 import { Reader, uint } from '../../../store/redis/codec.ts'
 import { decodeTotals, encodeTotals, totalsRow } from '../../data/totals.ts'
-import type { KeyCounters, Rows } from '../../types.ts'
+import type { KeyCounters, RowCursor, Rows } from '../../types.ts'
 
 /** The generation of each app that has Redis enabled. */
 export type Apps = ReadonlyMap<string, string>
@@ -84,11 +84,9 @@ export class Space implements Rows {
     this.#rows.delete(fullKey)
   }
 
-  *range(start: Bytes, end: Bytes, isReverse?: boolean): Generator<readonly [Bytes, Bytes]> {
-    const prefix = this.prefix
-    for (const [key, value] of this.#rows.range(prefix + start, prefix + end, isReverse)) {
-      yield [key.slice(prefix.length), value]
-    }
+  range(start: Bytes, end: Bytes, isReverse?: boolean, cut = 0): RowCursor {
+    const { prefix } = this
+    return this.#rows.range(prefix + start, prefix + end, isReverse, prefix.length + cut)
   }
 
   /** Records the size in the space's row. */
@@ -101,10 +99,8 @@ export class Space implements Rows {
   /** Deletes up to `limit` rows. Returns whether none is left. */
   clear(limit: number): boolean {
     const keys: Bytes[] = []
-    for (const [key] of this.range('', '\xff'.repeat(keyBytesMax + 1))) {
-      keys.push(key)
-      if (keys.length === limit) break
-    }
+    const cursor = this.range('', '\xff'.repeat(keyBytesMax + 1))
+    while (keys.length < limit && cursor.next()) keys.push(cursor.key)
     for (const key of keys) this.#rows.delete(this.prefix + key)
     return keys.length < limit
   }
@@ -133,9 +129,9 @@ export class Spaces {
   constructor(rows: Rows, epoch: number) {
     this.#epoch = epoch
     this.#rows = rows
-    for (const [key, row] of rows.range(spaceKeys.start, spaceKeys.end)) {
-      const space = savedSpace(rows, key, row)
-      this.#all.set(key, space)
+    for (const cursor = rows.range(spaceKeys.start, spaceKeys.end); cursor.next();) {
+      const space = savedSpace(rows, cursor.key, cursor.value)
+      this.#all.set(space.key, space)
       this.#lastNumber = Math.max(this.#lastNumber, space.number)
     }
   }

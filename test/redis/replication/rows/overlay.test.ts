@@ -1,11 +1,13 @@
-import { expect, test } from 'bun:test'
+import { expect, spyOn, test } from 'bun:test'
 import { join } from 'node:path'
 import * as fc from 'fast-check'
 import { Draft } from '../../../../src/redis/replication/long/draft.ts'
 import { Overlay } from '../../../../src/redis/replication/rows/overlay.ts'
+import type { RowCursor } from '../../../../src/redis/types.ts'
 import { encodeEffect, forEachEffect } from '../../../../src/store/redis/entry.ts'
 import { LmdbRedis } from '../../../../src/store/redis/lmdb.ts'
-import { seeded } from '../../../seed.ts'
+import { seed, seeded } from '../../../seed.ts'
+import { Prng } from '../../../sim/prng.ts'
 import { RedisMedium } from '../../../sim/redis-medium.ts'
 import { temporaryDir } from '../../../store/sample.ts'
 
@@ -15,6 +17,19 @@ const kinds = ['put', 'put', 'delete', 'delete', 'mark', 'undo', 'entry', 'write
 function inRange(rows: Iterable<[string, string]>, start: string, end: string, isReverse: boolean) {
   const found = [...rows].filter(([key]) => key >= start && key < end)
   return found.sort(([a], [b]) => (a < b !== isReverse ? -1 : 1))
+}
+
+function rowsOf(cursor: RowCursor, count = Infinity): [string, string][] {
+  const rows: [string, string][] = []
+  while (rows.length < count && cursor.next()) rows.push([cursor.key, cursor.value])
+  return rows
+}
+
+function writeEntry(disk: RedisMedium, effects = ''): void {
+  const changes = new Map<string, string | undefined>()
+  forEachEffect(effects, (key, value) => changes.set(key, value))
+  disk.pending = changes
+  disk.commit()
 }
 
 test('the overlay reads like a sorted map, however far the disk is behind', async () => {
@@ -34,20 +49,66 @@ test('the overlay reads like a sorted map, however far the disk is behind', asyn
       }
       if (kind === 'entry') unwritten.push(overlay.takeEffects())
       if (kind === 'entry' || kind === 'mark') saved = { mark: overlay.mark, model: new Map(model) }
-      if (kind === 'write') {
-        const changes = new Map<string, string | undefined>()
-        forEachEffect(unwritten.shift() ?? '', (key, value) => changes.set(key, value))
-        disk.pending = changes
-        disk.commit()
-      }
+      if (kind === 'write') writeEntry(disk, unwritten.shift())
       if (kind === 'drop') overlay.dropDurable(overlay.sequence - unwritten.length)
       expect(overlay.get(second)).toBe(model.get(second))
-      expect([...overlay.range(first, second, isReverse)]).toEqual(
+      expect(rowsOf(overlay.range(first, second, isReverse))).toEqual(
         inRange(model, first, second, isReverse),
       )
     }
   })
   await fc.assert(property, seeded(200))
+})
+
+test('windows of many rows are current, wherever earlier reads have begun and ended', () => {
+  const prng = new Prng(seed)
+  const anyKey = () => `k${String(prng.below(900)).padStart(3, '0')}`
+  const disk = new RedisMedium()
+  const overlay = new Overlay(disk, '')
+  const model = new Map<string, string>()
+  const unwritten: string[] = []
+  for (let round = 0; round < 60; round++) {
+    const deletedShare = prng.chance(0.5) ? 0 : 0.3
+    for (let left = prng.chance(0.3) ? 600 : prng.below(5); left > 0; left--) {
+      const key = anyKey()
+      if (!prng.chance(deletedShare)) overlay.put(key, model.set(key, `${round}`).get(key) ?? '')
+      else if (model.delete(key)) overlay.delete(key)
+    }
+    unwritten.push(overlay.takeEffects())
+    while (unwritten.length > 0 && prng.chance(0.6)) writeEntry(disk, unwritten.shift())
+    if (prng.chance(0.5)) overlay.dropDurable(overlay.sequence - unwritten.length)
+    const sorted = inRange(model, '', 'z', false)
+    for (let read = 0; read < 12; read++) {
+      const [start, end, isReverse] = [
+        anyKey(),
+        prng.chance(0.5) ? 'z' : anyKey(),
+        prng.chance(0.5),
+      ]
+      const [offset, count] = [prng.chance(0.5) ? 0 : prng.below(500), prng.below(300)]
+      const all = sorted.filter(([key]) => key >= start && key < end)
+      if (isReverse) all.reverse()
+      const cursor = overlay.range(start, end, isReverse)
+      expect(cursor.skip(offset)).toBe(Math.min(offset, all.length))
+      expect(rowsOf(cursor, count).join()).toBe(all.slice(offset, offset + count).join())
+    }
+  }
+})
+
+test('rows are read from the file once, until they are more than the cache holds', () => {
+  const disk = new RedisMedium()
+  const value = 'x'.repeat(4000)
+  const keyOf = (at: number) => String(at).padStart(4, '0')
+  disk.replace(new Map(Array.from({ length: 3000 }, (_, at) => [keyOf(at), value])))
+  using get = spyOn(disk, 'get')
+  const overlay = new Overlay(disk, '')
+  const readsFor = (start: number, end: number): number => {
+    get.mockClear()
+    expect(rowsOf(overlay.range(keyOf(start), keyOf(end)))).toHaveLength(end - start)
+    return get.mock.calls.length
+  }
+  expect([readsFor(0, 100), readsFor(50, 150), readsFor(20, 120)]).toEqual([100, 50, 0])
+  readsFor(0, 3000)
+  expect(readsFor(2900, 3000)).toBe(100)
 })
 
 test('a draft reads like a sorted map, and returns its own changes in order', async () => {
@@ -80,7 +141,7 @@ test('a draft reads like a sorted map, and returns its own changes in order', as
         )
         expect(draft.get(key)).toBe(value)
         for (const isReverse of [false, true]) {
-          expect([...draft.range(start, end, isReverse)]).toEqual(
+          expect(rowsOf(draft.range(start, end, isReverse))).toEqual(
             inRange(live, start, end, isReverse),
           )
         }
