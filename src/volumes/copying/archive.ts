@@ -66,9 +66,11 @@ function readSmallFile(path: Buffer, size: number): Uint8Array {
   const fd = openSync(path, 'r')
   try {
     let length = 0
-    for (let count = 1; count > 0 && length <= size; length += count)
-      count = readSync(fd, data, length, data.length - length, null)
-    return data.subarray(0, length)
+    for (;;) {
+      const count = readSync(fd, data, length, data.length - length, null)
+      length += count
+      if (count === 0 || length >= size) return data.subarray(0, length)
+    }
   } finally {
     closeSync(fd)
   }
