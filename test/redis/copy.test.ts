@@ -95,6 +95,26 @@ test('the temporary key would expire, and an interrupted copy removes it', async
   expect(to.run('keys *')).toEqual(['small'])
 })
 
+test.each([
+  ['this release', true],
+  ['0.9.0', false],
+])('small keys of a leader of %s arrive with their deadlines', async (_, hasDumps) => {
+  const [from, to] = [new MemoryRedis(), new MemoryRedis()]
+  const lines = ['set text a px 50000', 'hset hash f v', 'sadd set m', 'zadd scores -inf a 0.1 b']
+  for (const line of [...lines, 'rpush list a b', 'xadd stream 1-1 f v']) from.run(line)
+  const typed: string[] = []
+  const send = sendTo(from, ([name, key = '']) => name === 'TYPE' && typed.push(key))
+  const withoutOption = (args: Args) => args.map(arg => arg.replace('FND.DUMPS', 'UNKNOWN'))
+  const source = await Source.ofApp(all => send(hasDumps ? all : all.map(withoutOption)), '*')
+  const { copier } = await prepare(to, undefined, { source })
+  await copier.run()
+  for (const key of from.run('keys *') as string[]) {
+    for (const name of ['dump', 'pexpiretime'])
+      expect(to.run(name, key)).toEqual(from.run(name, key))
+  }
+  expect([copier.counts.copied, typed.length]).toEqual([6, hasDumps ? 2 : 6])
+})
+
 test('replies are read however they are split, and one that is too large is dropped', () => {
   const reader = new ReplyReader()
   const text = `*3\r\n$2\r\n\r\n\r\n*0\r\n*1\r\n$-1\r\n:7\r\n*1\r\n$${2 ** 27}\r\n`

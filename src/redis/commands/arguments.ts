@@ -202,8 +202,12 @@ export function matcherOf(db: Keyspace, pattern: Bytes): (name: Bytes) => boolea
   }
 }
 
+/** Redis takes 10. The count is only a hint, and here each call costs as much as 50 keys. */
+const defaultScanCount = 100
+
 export function parseScan(db: Keyspace, words: Args, start: number) {
-  let count = 10
+  let count = defaultScanCount
+  let hasDumps = false
   let pattern = '*'
   let type: string | undefined
   for (const options = new Options(words, start); options.left > 0;) {
@@ -211,10 +215,11 @@ export function parseScan(db: Keyspace, words: Args, start: number) {
     if (name === 'count') count = integer(options.value())
     else if (name === 'match') pattern = options.value()
     else if (name === 'type' && start === 2) type = options.name()
+    else if (name === 'fnd.dumps' && start === 2) hasDumps = true
     else failSyntax()
     if (count < 1) failSyntax()
   }
-  return { count, type, matches: matcherOf(db, pattern) }
+  return { count, type, hasDumps, matches: matcherOf(db, pattern) }
 }
 
 /** A command that chooses by its second word. Each subcommand has an arity. */

@@ -101,13 +101,16 @@ const restore: Command = (db, words) => {
   return ok
 }
 
+export function dumpOf(db: Keyspace, head: Head): Bytes {
+  const payload = encodePayload(load(db, head))
+  db.store.charge(payload.length / 128)
+  return payload
+}
+
 export const dumpCommands: Family = {
   restore,
   dump(db, [, key]) {
     const head = db.find(key)
-    if (head === undefined) return null
-    const payload = encodePayload(load(db, head))
-    db.store.charge(payload.length / 128)
-    return payload
+    return head === undefined ? null : dumpOf(db, head)
   },
 }

@@ -17,6 +17,7 @@ import {
   Options,
   parseScan,
 } from './arguments.ts'
+import { dumpOf } from './dump.ts'
 
 const sameObjects = 'source and destination objects are the same'
 
@@ -201,11 +202,15 @@ export const keyCommands: Family = {
   },
   scan(db, words) {
     const start = cursorOf(words[1])
-    const { count, type, matches } = parseScan(db, words, 2)
+    const { count, type, hasDumps, matches } = parseScan(db, words, 2)
     const { cursor, heads } = db.scan(start, count)
     const found = heads.filter(
       head => (type === undefined || type === head.type) && matches(head.key),
     )
-    return [String(cursor), found.map(head => head.key)]
+    const page = [String(cursor), found.map(head => head.key)]
+    if (!hasDumps) return page
+    // Only a key without rows of its own is known to be small.
+    const small = found.filter(head => head.id === 0 && head.type !== 'stream')
+    return [...page, small.flatMap(head => [head.key, head.deadline, dumpOf(db, head)])]
   },
 }

@@ -17,8 +17,9 @@ export function checksum(bytes: Bytes): Bytes {
     low = ((low >>> 8) | (high << 24)) ^ (lows[index] as number)
     high = (high >>> 8) ^ (highs[index] as number)
   }
-  const result = Buffer.alloc(8)
-  result.writeInt32LE(low)
-  result.writeInt32LE(high, 4)
-  return result.toString('latin1')
+  return lowestFirst(low) + lowestFirst(high)
+}
+
+function lowestFirst(word: number): Bytes {
+  return String.fromCharCode(word & 255, (word >>> 8) & 255, (word >>> 16) & 255, word >>> 24)
 }

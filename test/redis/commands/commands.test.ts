@@ -170,7 +170,7 @@ test.each([
   const seen: string[] = []
   let cursor = '0'
   do {
-    const page = redis.run(scan, cursor) as [string, string[]]
+    const page = redis.run(scan, cursor, 'count', '10') as [string, string[]]
     cursor = page[0]
     expect(Number(cursor)).toBeLessThan(2 ** 53)
     seen.push(...page[1].filter((_, index) => index % width === 0))
@@ -178,6 +178,12 @@ test.each([
   } while (cursor !== '0')
   expect(doomed).toEqual([])
   expect(seen).toEqual(expect.arrayContaining(all))
+})
+
+test('a scan without a count takes a hundred keys at a time', () => {
+  const redis = new MemoryRedis()
+  for (const name of names(300)) redis.run('set', name, 'v')
+  expect((redis.run('scan 0') as [string, string[]])[1]).toHaveLength(100)
 })
 
 test.each([10, 400])('random members of a set of %d', size => {

@@ -9,7 +9,7 @@ import type { Bytes } from '../../../store/redis/codec.ts'
 import { addToDigest, buildCommands, type LargeKey } from './large-keys.ts'
 import { ErrorReply, numberOf, type Reply, type Send, textOf } from './resp.ts'
 import { isKeyType, lengthCommands, readSmallKeys, type SmallKey } from './small-keys.ts'
-import { KeyFailure, type Source, sizeOf } from './source.ts'
+import { type Dump, KeyFailure, type Source, sizeOf } from './source.ts'
 
 export interface CopyOptions {
   readonly source: Source
@@ -77,6 +77,12 @@ export function failIfFull(replies: readonly Reply[]): void {
   })
 }
 
+function dumpsOf(group: readonly SmallKey[]): Dump[] {
+  return group
+    .map(({ key, deadline, value }): Dump => [key, String(deadline), encodePayload(value)])
+    .filter(([, , payload]) => payload.length <= payloadBytesMax)
+}
+
 export class Copier {
   readonly counts: Counts
   readonly #options: CopyOptions
@@ -90,12 +96,14 @@ export class Copier {
 
   async run(): Promise<void> {
     const { source, target, existing } = this.#options
-    for await (const page of source.keyPages()) {
+    for await (const { keys: page, dumps } of source.pages()) {
       if (existing !== 'refuse') this.#existing = new Set(await findExisting(target, page))
       const left = new Set(page.filter(key => existing !== 'keep' || !this.#existing.has(key)))
       this.counts.kept += page.length - left.size
+      const wanted = dumps.filter(([key]) => left.has(key))
+      for (const key of await this.#restore(wanted)) left.delete(key)
       for await (const group of readSmallKeys(source, [...left])) {
-        for (const key of await this.#restore(group)) left.delete(key)
+        for (const key of await this.#restore(dumpsOf(group))) left.delete(key)
       }
       for (const key of left) await this.#copyAlone(key)
     }
@@ -112,13 +120,10 @@ export class Copier {
   }
 
   /** Returns the keys that the target has taken. */
-  async #restore(group: readonly SmallKey[]): Promise<Bytes[]> {
+  async #restore(dumps: readonly Dump[]): Promise<Bytes[]> {
     this.#step()
     const { target, existing } = this.#options
     const flags = existing === 'replace' ? ['ABSTTL', 'REPLACE'] : ['ABSTTL']
-    const dumps = group
-      .map(({ key, deadline, value }) => [key, String(deadline), encodePayload(value)] as const)
-      .filter(([, , payload]) => payload.length <= payloadBytesMax)
     const replies = await target(dumps.map(dump => ['RESTORE', ...dump, ...flags]))
     const taken = dumps.flatMap(([key], at) => (replies[at] instanceof ErrorReply ? [] : key))
     for (const key of taken) this.#countCopy(key)

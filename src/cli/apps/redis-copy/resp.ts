@@ -21,7 +21,9 @@ const lineBytesMax = 64 * 1024
 export const tooLarge = new ErrorReply(`ERR the reply exceeds ${keptBytesMax / 2 ** 20} MiB`)
 
 export function encodeCommand(args: Args): Bytes {
-  return `*${args.length}\r\n${args.map(arg => `$${arg.length}\r\n${arg}\r\n`).join('')}`
+  let text = `*${args.length}\r\n`
+  for (const arg of args) text += `$${arg.length}\r\n${arg}\r\n`
+  return text
 }
 
 export function failProtocol(): never {
@@ -59,24 +61,25 @@ export class ReplyReader {
   }
 
   feed(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length;) {
-      at = this.#bulkLeft > 0 ? this.#readBulk(chunk, at) : this.#readLine(chunk, at)
+    const text = chunk.toString('latin1')
+    for (let at = 0; at < text.length;) {
+      at = this.#bulkLeft > 0 ? this.#readBulk(text, at) : this.#readLine(text, at)
     }
   }
 
-  #readBulk(chunk: Buffer, at: number): number {
+  #readBulk(chunk: Bytes, at: number): number {
     const end = Math.min(at + this.#bulkLeft, chunk.length)
-    if (this.#isKeeping) this.#text += chunk.toString('latin1', at, end)
+    if (this.#isKeeping) this.#text += chunk.slice(at, end)
     this.#bulkLeft -= end - at
     if (this.#bulkLeft === 0) this.#add(this.#takeText())
     return end
   }
 
-  #readLine(chunk: Buffer, at: number): number {
-    const end = chunk.indexOf(10, at) + 1 || chunk.length
-    this.#text += chunk.toString('latin1', at, end)
+  #readLine(chunk: Bytes, at: number): number {
+    const end = chunk.indexOf('\n', at) + 1 || chunk.length
+    this.#text += chunk.slice(at, end)
     if (this.#text.length > lineBytesMax) failProtocol()
-    if (chunk[end - 1] === 10) this.#begin(this.#takeText())
+    if (chunk[end - 1] === '\n') this.#begin(this.#takeText())
     return end
   }
 

@@ -1,6 +1,6 @@
 /**
- * A Redis, or an app of fnd, whose keys are read. Only ordinary commands are used: the format of
- * `DUMP` differs between versions and vendors, and a dump of a large key stalls the server.
+ * A Redis, or an app of fnd, whose keys are read. A Redis gets only ordinary commands: the format
+ * of `DUMP` differs between versions and vendors, and a dump of a large key stalls the server.
  */
 import { type InfoSections, keyCountsIn, parseInfo } from '../../../redis/info.ts'
 import type { Args } from '../../../redis/types.ts'
@@ -9,6 +9,15 @@ import { ErrorReply, listOf, numberOf, type Reply, type Send, textOf } from './r
 
 /** One key cannot be copied, and the others can. The message gives the reason. */
 export class KeyFailure extends Error {}
+
+/** The arguments of a `RESTORE`. The deadline is in Unix milliseconds, or 0 for none. */
+export type Dump = readonly [key: Bytes, deadline: string, payload: Bytes]
+
+export interface KeyPage {
+  readonly keys: Bytes[]
+  /** For some of the keys. */
+  readonly dumps: Dump[]
+}
 
 /** `SCAN` repeats keys of its latest pages if the server shrinks its table meanwhile. */
 const rememberedPages = 8
@@ -100,15 +109,26 @@ export class Source {
   }
 
   async *keyPages(): AsyncGenerator<Bytes[]> {
+    for await (const { keys } of this.pages(false)) yield keys
+  }
+
+  /** Only fnd adds dumps, of its smallest keys. That saves four commands for each of them. */
+  async *pages(wantsDumps = this.hasListScan): AsyncGenerator<KeyPage> {
     const recent: Set<Bytes>[] = []
-    let cursor = '0'
+    let [cursor, asksForDumps] = ['0', wantsDumps]
     do {
-      const page = listOf(await this.call('SCAN', cursor, 'MATCH', this.#pattern, 'COUNT', '1000'))
-      const keys = new Set(listOf(page[1]).map(textOf))
-      yield [...keys].filter(key => !recent.some(earlier => earlier.has(key)))
+      const scan = ['SCAN', cursor, 'MATCH', this.#pattern, 'COUNT', '1000']
+      let reply = asksForDumps ? await this.call(...scan, 'FND.DUMPS') : undefined
+      // A leader of 0.9.0 refuses the option.
+      asksForDumps = Array.isArray(reply)
+      if (!asksForDumps) reply = await this.call(...scan)
+      const [next, listed, dumped = []] = listOf(reply)
+      const keys = new Set(listOf(listed).map(textOf))
+      for (const earlier of recent) for (const key of keys.intersection(earlier)) keys.delete(key)
+      yield { keys: [...keys], dumps: dumpsIn(listOf(dumped)) }
       recent.push(keys)
       if (recent.length > rememberedPages) recent.shift()
-      cursor = textOf(page[0])
+      cursor = textOf(next)
     } while (cursor !== '0')
   }
 
@@ -151,6 +171,13 @@ export class Source {
       return listOf(reply)
     }
   }
+}
+
+function dumpsIn(items: readonly Reply[]): Dump[] {
+  const dumps: Dump[] = []
+  for (let at = 0; at < items.length; at += 3)
+    dumps.push([textOf(items[at]), textOf(items[at + 1]), textOf(items[at + 2])])
+  return dumps
 }
 
 export function sizeOf(value: Reply | Args): number {
