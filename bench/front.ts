@@ -49,7 +49,7 @@ export async function startNginx(
   pid ${dir}/nginx.pid;
   events { worker_connections 8192; }
   http {
-    access_log off; keepalive_requests 1000000000;
+    access_log off; keepalive_requests 1000000000; client_max_body_size 0;
     client_body_temp_path ${dir}/nginx-body; proxy_temp_path ${dir}/nginx-proxy;
     upstream hello { ${upstream} keepalive 1024; keepalive_requests 1000000000; }
     server {

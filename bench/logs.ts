@@ -7,12 +7,11 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { Block } from '../src/logs/local/block.ts'
-import { Segments } from '../src/logs/local/segments.ts'
 import { printFigures, quantile } from './figures.ts'
 import { BenchFnd, median, statusMb, table } from './fnd.ts'
 import { requestTo } from './front.ts'
 import { runLoad } from './load.ts'
+import { fillLogs, usualLine } from './log-lines.ts'
 
 const { values } = parseArgs({
   options: {
@@ -23,8 +22,7 @@ const { values } = parseArgs({
     parts: { type: 'string', default: 'rate,search' },
   },
 })
-const text = 'order 4711 of customer 42 was paid by card, and will be shipped from the main store'
-const source = `export default { fetch() { console.log('${text}'); return new Response('ok') } }`
+const source = `export default { fetch() { console.log('${usualLine}'); return new Response('ok') } }`
 
 async function measureRate(): Promise<void> {
   await using servers = new AsyncDisposableStack()
@@ -62,23 +60,6 @@ async function measureRate(): Promise<void> {
   )
 }
 
-/** Writes the lines of eight functions, with one error at the very start. */
-async function fill(dir: string, bytesMax: number): Promise<void> {
-  const segments = new Segments(dir, { bytesMax, ageMsMax: 7 * 86_400_000 })
-  const startMs = Date.now() - 86_400_000
-  const [usual, error] = [Buffer.from(text), Buffer.from('Payment FAILED')]
-  const callId = '01KAB3D5Y00000000000000012'
-  for (let count = 0, turn = 0; segments.costBytes < bytesMax; turn += 1) {
-    const fn = { appId: 'app', appName: 'bench', fnId: `fn${turn % 8}`, fnName: `fn${turn % 8}` }
-    const block = new Block(fn)
-    for (; block.length < 64_000; count += 1) {
-      const line = { callId, timeMs: startMs + count, bytes: count === 0 ? error : usual }
-      block.append({ ...line, stream: 'stdout' }, line.timeMs * 1000, 65_536)
-    }
-    await segments.append(fn, [block], () => undefined)
-  }
-}
-
 /** Times /healthz, which waits for the event loop as a heartbeat does, while `work` runs. */
 async function observe(fnd: BenchFnd, name: string, work: () => Promise<number>) {
   // Resets the peak of the resident memory.
@@ -110,7 +91,7 @@ async function countLines(fnd: BenchFnd, query: string): Promise<number> {
 async function measureSearch(): Promise<void> {
   const bytes = Number(values.megabytes) * 2 ** 20
   await using fnd = await BenchFnd.start({ FND_LOG_DISK_BYTES: String(2 * bytes) })
-  await fill(join(fnd.dir, 'data/logs'), bytes)
+  await fillLogs(join(fnd.dir, 'data/logs'), bytes)
   const rows = []
   const queries = [
     'grep=FAILED',

@@ -11,6 +11,7 @@ export const benchmarks: Readonly<Record<string, string>> = {
   deploy: 'deploys and starts of a large directory',
   direct: 'queries between two containers, against plain Docker',
   failover: 'the pause after the loss of the leader, against etcd',
+  features: 'everyday features on one node, each beside its plain alternative',
   flush: 'the ways to flush a write to the disk',
   forward: 'calls that are forwarded to another node',
   heartbeat: 'gaps between heartbeats under load',

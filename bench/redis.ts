@@ -1,6 +1,6 @@
 /** Compares Redis on three fnd nodes with `redis-server`, and measures the memory of many keys. */
 import { once } from 'node:events'
-import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -9,6 +9,7 @@ import { type Figure, printFigures } from './figures.ts'
 import { binary, cpuUs, median, table } from './fnd.ts'
 import { runLoad } from './load.ts'
 import { BenchCluster, type BenchMember } from './members.ts'
+import { installFixtures, redisBenchmark } from './redis/clients.ts'
 import { measureAtDistance } from './redis/distance.ts'
 import { printLargeCommands } from './redis/large.ts'
 import { type Side, startPeer } from './redis/peer.ts'
@@ -45,15 +46,6 @@ const fnd: Side = {
   otherUrl: await cli(follower, 'redis', 'url', 'bench'),
 }
 
-/** Returns requests per second, from 50 clients. */
-async function redisBenchmark(url: string, count: number, args: readonly string[]) {
-  const { port, password } = new URL(url)
-  const login = password === '' ? [] : ['-a', password]
-  const csv =
-    await Bun.$`redis-benchmark -p ${port} ${login} -c 50 -n ${count} --csv ${args}`.text()
-  return Number(csv.trim().split('\n').at(-1)?.split('","')[1])
-}
-
 async function messages({ url, otherUrl }: Side): Promise<number> {
   const { port, password } = new URL(otherUrl)
   const socket = connect(Number(port), '127.0.0.1')
@@ -78,13 +70,11 @@ async function messages({ url, otherUrl }: Side): Promise<number> {
 
 let libraries: string | undefined
 
-/** The libraries are no dependencies of fnd, so they are installed for each run. */
 async function installLibraries(): Promise<string> {
   if (libraries !== undefined) return libraries
   const dir = mkdtempSync(join(tmpdir(), 'fnd-bench-'))
   cleanup.defer(() => rmSync(dir, { recursive: true, force: true }))
-  cpSync(join(import.meta.dir, 'redis/fixtures'), dir, { recursive: true })
-  await Bun.$`npm install --ignore-scripts --no-audit --prefer-offline`.cwd(dir).quiet()
+  await installFixtures(dir)
   libraries = dir
   return dir
 }

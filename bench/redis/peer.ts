@@ -1,4 +1,4 @@
-/** The baseline: `redis-server` that syncs every write, with two asynchronous replicas. */
+/** The baseline: `redis-server` that syncs every write, by default with two asynchronous replicas. */
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -12,9 +12,13 @@ export interface Side {
   readonly otherUrl: string
 }
 
-export async function startPeer(program = 'redis-server'): Promise<Side & AsyncDisposable> {
+export async function startPeer({
+  program = 'redis-server',
+  replicas = 2,
+} = {}): Promise<Side & AsyncDisposable> {
   await using opening = new AsyncDisposableStack()
-  const ports = [await freePort(), await freePort(), await freePort()]
+  const ports: number[] = []
+  while (ports.length <= replicas) ports.push(await freePort())
   for (const port of ports) {
     const dir = mkdtempSync(join(tmpdir(), 'fnd-bench-redis-'))
     const settings = `--bind 127.0.0.1 --port ${port} --appendonly yes --appendfsync always`
@@ -28,10 +32,11 @@ export async function startPeer(program = 'redis-server'): Promise<Side & AsyncD
       rmSync(dir, { recursive: true, force: true })
     })
   }
-  const [url = '', otherUrl = ''] = ports.map(port => `redis://127.0.0.1:${port}`)
+  const [url = '', otherUrl = url] = ports.map(port => `redis://127.0.0.1:${port}`)
   const replication = () => Bun.$`redis-cli -u ${url} info replication`.nothrow().quiet().text()
-  for (let tries = 0; (await replication()).match(/state=online/g)?.length !== 2; tries++) {
-    if (tries > 600) throw new Error('the replicas of redis-server did not come online')
+  const isReady = (info: string) => info !== '' && info.split('state=online').length > replicas
+  for (let tries = 0; !isReady(await replication()); tries++) {
+    if (tries > 600) throw new Error('redis-server or its replicas did not come online')
     await Bun.sleep(100)
   }
   const resources = opening.move()

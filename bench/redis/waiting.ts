@@ -42,7 +42,7 @@ export async function compareWithWaiting(
   fndUrl: string,
   { requests, rounds, payload }: { requests: number; rounds: number; payload: string },
 ): Promise<Figure> {
-  await using peer = await startPeer(await condaProgram('redis-server'))
+  await using peer = await startPeer({ program: await condaProgram('redis-server') })
   const sides = [
     { url: fndUrl, wait: '', end: /^\+OK\r\n$/, rates: [] as number[] },
     { url: peer.url, wait: 'WAITAOF 1 1 0\r\n', end: /:1\r\n:[12]\r\n$/, rates: [] as number[] },
