@@ -5,7 +5,7 @@ import { startBehindNginx } from '../front.ts'
 import { runLoad, type Target } from '../load.ts'
 import { countText, msPerThousand, type Row, type Setting, type Timing } from './setting.ts'
 
-const server = `const pages = { '/small': Buffer.alloc(1000, 'x'), '/large': Buffer.alloc(1e6, 'x') }
+const server = `const pages = { '/small': Buffer.alloc(1000), '/large': Buffer.alloc(1e6) }
 require('node:http').createServer(async (request, response) => {
   const [path, count] = request.url.split('?')
   if (path === '/events') {

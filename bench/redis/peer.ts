@@ -1,4 +1,4 @@
-/** The baseline: `redis-server` that syncs every write, by default with two asynchronous replicas. */
+/** The baseline: `redis-server` that syncs every write, by default with two replicas. */
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -51,8 +51,8 @@ export class SortedKeys {
   }
 
   /**
-   * Some keys at the start of the range `start <= key < end`, or in reverse at its end. Undefined if
-   * it has none.
+   * Some keys at the start of the range `start <= key < end`, or in reverse at its end. Undefined
+   * if it has none.
    */
   first(start: string, end: string, isReverse: boolean): KeySlice | undefined {
     const at = this.#chunkFor(isReverse ? end : start)

@@ -90,7 +90,7 @@ async function* readChunks(path: Buffer): AsyncGenerator<Uint8Array> {
   }
 }
 
-/** Joins headers and small files, because each chunk costs its sender and receiver a system call. */
+/** Joins headers and small files, because each chunk costs both sides a system call. */
 export async function* packEntries(entries: AsyncIterable<TarEntry>): AsyncGenerator<Uint8Array> {
   let parts: Uint8Array[] = []
   let bytes = 0

@@ -177,7 +177,7 @@ export class AppliedRows implements Rows, ExecutionContext {
   }
 }
 
-/** Recognises the usual listings of large keys early, because an exception costs more than a read. */
+/** Recognises most listings of large keys early, because an exception costs more than a read. */
 function needsRange(args: Args, keys: Keyspace): boolean {
   const head = kinds.get(args[0] ?? '') === 'listing' ? keys.find(args[1] ?? '') : undefined
   if (!head?.id) return false
