@@ -7,20 +7,28 @@ export const timeBoundExamples =
 const timePattern =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d)?(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)?)?$/
 
+/** Turns a zone as people and `date` write it, such as ` UTC` or ` +0100`, into that of ISO 8601. */
+function withIsoZone(text: string): string {
+  return text
+    .toUpperCase()
+    .replace(/(?<=\d) ?(UTC|GMT)$/, 'Z')
+    .replace(/(?<=:\d\d(?:\.\d+)?) ?([+-]\d\d):?(\d\d)$/, '$1:$2')
+}
+
 /** A duration counts back from `nowMs`. A date or time without an offset is in UTC. */
 export function parseTimeBound(text: string, nowMs: number): number | undefined {
   // A plain number could be a year, an hour or a Unix time.
   const agoMs = /[a-z]$/.test(text) ? parseDuration(text) : undefined
   if (agoMs !== undefined) return Math.max(nowMs - agoMs, 0)
   const [, day, time = '00:00', seconds = ':00', fraction = '', zone = 'Z'] =
-    timePattern.exec(text.toUpperCase()) ?? []
+    timePattern.exec(withIsoZone(text)) ?? []
   const ms = Date.parse(`${day}T${time}${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}${zone}`)
   if (day === undefined || Number.isNaN(ms)) return undefined
   // `Date.parse` takes 30 February for a day in March.
   return new Date(day).toISOString().startsWith(day) ? Math.max(ms, 0) : undefined
 }
 
-const timeOfDayPattern = /^(\d?\d)(:\d\d(?::\d\d)?(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)?)$/i
+const timeOfDayPattern = /^(\d?\d)(:\d\d(?::\d\d)?(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)?)$/
 const dayMs = 86_400_000
 /** No zone is so far ahead of UTC that its local time could be mistaken for one this recent. */
 const lastNightMsMax = 6 * 3_600_000
@@ -30,7 +38,7 @@ const lastNightMsMax = 6 * 3_600_000
  * zone, and so may lie in the future. Shortly after midnight, it can also be yesterday evening's.
  */
 export function parseTimeOfDay(text: string, nowMs: number): number | undefined {
-  const [, hour, rest = ''] = timeOfDayPattern.exec(text) ?? []
+  const [, hour, rest = ''] = timeOfDayPattern.exec(withIsoZone(text)) ?? []
   if (hour === undefined) return undefined
   const offset = /[+-].+/.exec(rest)?.[0] ?? 'Z'
   const offsetMs = -Date.parse(`1970-01-01T00:00:00${offset}`)

@@ -31,6 +31,11 @@ test.each([
   ['01:30+11:00', '2026-03-10T14:30:00.000Z'],
   ['06:00-08:00', '2026-03-10T14:00:00.000Z'],
   ['2026-03-09 23:00', '2026-03-09T23:00:00.000Z'],
+  ['01:34:32 UTC', '2026-03-10T01:34:32.000Z'],
+  ['1:34gmt', '2026-03-10T01:34:00.000Z'],
+  ['15:30:00.5 +0100', '2026-03-10T14:30:00.500Z'],
+  ['2026-03-09 23:00:01 UTC', '2026-03-09T23:00:01.000Z'],
+  ['2026-03-09 23:00 -01:00', '2026-03-10T00:00:00.000Z'],
   ['90s', '2026-03-10T14:58:30.000Z'],
 ])('--at %j is %s', (text, time) => {
   expect(parse(text)).toBe(time)
@@ -40,14 +45,14 @@ test('a time of day in the future is refused, except for last night', () => {
   expect(parse('23:58', '2026-03-10T00:02:00Z')).toBe('2026-03-09T23:58:00.000Z')
   for (const text of ['16:03:20', '23:58', '2026-03-11'])
     expect(() => parse(text)).toThrow('in the future; it is 2026-03-10T15:00:00.000Z')
-  for (const text of ['', '14', '25:00', '14:61', '2pm', '14:03+99:00'])
-    expect(() => parse(text)).toThrow('--at takes a time such as 14:03:20 (UTC)')
+  for (const text of ['', '14', '25:00', '14:61', '2pm', '14:03+99:00', '14:03 CET'])
+    expect(() => parse(text)).toThrow('14:03:20 (UTC), "14:03:20 UTC", 14:03:20+01:00, 2h, 2026')
 })
 
 test('a time without an offset gets a note outside UTC', () => {
   expect(zoneNoteOf('14:03:20', -330)).toEndWith('--at 14:03:20-05:30')
   expect(zoneNoteOf('2026-03-09 23:00', 60)).toEndWith("--at '2026-03-09 23:00+01:00'")
-  for (const text of ['14:03+01:00', '14:03Z', '2h']) expect(zoneNoteOf(text, 60)).toBeUndefined()
+  for (const text of ['14:03+01:00', '14:03Z', '14:03 UTC', '14:03 +01:00', '2h']) expect(zoneNoteOf(text, 60)).toBeUndefined()
   expect(zoneNoteOf('14:03:20', 0)).toBeUndefined()
 })
 

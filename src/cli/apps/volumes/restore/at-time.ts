@@ -16,8 +16,10 @@ const clockErrorMs = 5000
 export function parseRestoreTime(given: string, nowMs: number): number {
   const text = given.trim()
   const atMs = parseTimeOfDay(text, nowMs + clockErrorMs) ?? parseTimeBound(text, nowMs)
-  if (atMs === undefined)
-    throw new CliError('usage', `--at takes a time such as 14:03:20 (UTC), ${timeBoundExamples}`)
+  if (atMs === undefined) {
+    const examples = `14:03:20 (UTC), "14:03:20 UTC", 14:03:20+01:00, ${timeBoundExamples}`
+    throw new CliError('usage', `--at takes a time such as ${examples}`)
+  }
   if (atMs <= nowMs + clockErrorMs) return atMs
   const [wanted, now] = [atMs, nowMs].map(ms => new Date(ms).toISOString())
   throw new CliError(
