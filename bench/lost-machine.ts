@@ -1,8 +1,12 @@
 /**
  * Snapshots that follow the writes, on three nodes: how many seconds the loss of a volume's home
  * costs, and what SQLite and PostgreSQL pay for that, compared with `--snapshot-every 1m`.
+ *
+ * Each load begins after a checkpoint and a full snapshot. With `1m`, it runs for one whole period,
+ * until the next snapshot is recorded. With the default, it then runs for the same time.
  */
 
+import { once } from 'node:events'
 import { parseArgs } from 'node:util'
 import { $ } from 'bun'
 import type { WireVolume, WireVolumeSnapshot } from '../src/wire/volumes.ts'
@@ -18,11 +22,10 @@ const { values } = parseArgs({
   options: {
     kinds: { type: 'string', default: 'sqlite,postgres' },
     scale: { type: 'string', default: '100' },
-    // A shorter time can spare the side with `1m` its snapshot.
-    seconds: { type: 'string', default: '62' },
+    // A fixed time for each load, which spares the side with `1m` its snapshot if it is short.
+    seconds: { type: 'string' },
   },
 })
-const seconds = Number(values.seconds)
 const route = '/fnd/v1/volumes/shop/db'
 
 /** A database in the volume shop/db. */
@@ -31,9 +34,14 @@ interface Subject {
   lastId(): Promise<number>
   /** Other writes, at a moderate rate, until it is disposed of. */
   background?(): AsyncDisposable
+  /** Keeps the work that an earlier load has left out of the next one. */
+  checkpoint?(): Promise<unknown>
   /** Writes a second, with eight clients. */
-  peakRate(): Promise<number>
+  readonly peakRate: Load
 }
+
+/** Writes until `end` is aborted, and returns its figure. */
+type Load = (end: AbortSignal) => Promise<number>
 
 const sqliteServer = `
   const fs = require('fs'), db = new (require('bun:sqlite').Database)('data/shop.db')
@@ -56,6 +64,10 @@ const sqliteServer = `
     response.end(String(actions[name]?.(argument)))
   }).listen(process.env.PORT)`
 
+function secondsSince(startMs: number): number {
+  return (performance.now() - startMs) / 1000
+}
+
 async function deploySqlite(node: Fnd, user: Workspace): Promise<Subject> {
   user.write({ 'server.js': sqliteServer, Procfile: 'web: bun server.js' })
   await user.ok('deploy . --app shop --name db --volume data --min-instances 1')
@@ -67,14 +79,14 @@ async function deploySqlite(node: Fnd, user: Workspace): Promise<Subject> {
   return {
     write: id => get(`add/${id}`),
     lastId: async () => Number(await get('last')),
-    async peakRate() {
+    async peakRate(end) {
       let count = 0
-      const endMs = performance.now() + seconds * 1000
+      const startMs = performance.now()
       const client = async () => {
-        for (; performance.now() < endMs; count++) await get('change')
+        for (; !end.aborted; count++) await get('change')
       }
       await Promise.all(Array.from({ length: 8 }, client))
-      return count / seconds
+      return count / secondsSince(startMs)
     },
   }
 }
@@ -83,18 +95,21 @@ async function deployPgbench(node: Fnd, user: Workspace): Promise<Subject> {
   const url = urlOf(await deployPostgres(node, user))
   await user.ok('fns update shop/db --memory 2048')
   await $`pgbench -iq -I dtGvp -s ${values.scale} ${url}`.quiet()
-  await $`psql ${url} -c 'CREATE TABLE ids (id int PRIMARY KEY)' -c checkpoint`.quiet()
+  await $`psql ${url} -c 'CREATE TABLE ids (id int PRIMARY KEY)'`.quiet()
   const sql = new Bun.SQL(url, { max: 1 })
+  const pgbench = (...flags: string[]) =>
+    Bun.spawn(['pgbench', '-n', '-T86400', ...flags, url], { stdout: 'ignore', stderr: 'ignore' })
+  const countTransactions = async () => Number((await sql`SELECT txid_current() AS id`)[0].id)
   return {
     write: id => sql`INSERT INTO ids VALUES (${id})`,
     lastId: async () => Number(await $`psql ${url} -Atc 'SELECT max(id) FROM ids'`.text()),
-    background: () =>
-      Bun.spawn(['pgbench', '-n', '-c4', '-R100', '-T86400', url], {
-        stdout: 'ignore',
-        stderr: 'ignore',
-      }),
-    async peakRate() {
-      return Number(/tps = ([\d.]+)/.exec(await $`pgbench -n -c8 -T ${seconds} ${url}`.text())?.[1])
+    background: () => pgbench('-c4', '-R100'),
+    checkpoint: () => sql`CHECKPOINT`,
+    async peakRate(end) {
+      const [before, startMs] = [await countTransactions(), performance.now()]
+      await using _ = pgbench('-c8')
+      await once(end, 'abort')
+      return ((await countTransactions()) - before) / secondsSince(startMs)
     },
   }
 }
@@ -103,10 +118,14 @@ async function deployPgbench(node: Fnd, user: Workspace): Promise<Subject> {
 type Acknowledged = number[]
 
 /** Writes every 20 ms, and returns the 99th percentile of the waits. */
-async function writeSteadily(subject: Subject, acknowledged: Acknowledged): Promise<number> {
+async function writeSteadily(
+  subject: Subject,
+  acknowledged: Acknowledged,
+  end: AbortSignal,
+): Promise<number> {
   await using _ = subject.background?.()
   const waitsMs: number[] = []
-  for (const endMs = Date.now() + seconds * 1000; Date.now() < endMs; await Bun.sleep(20)) {
+  for (; !end.aborted; await Bun.sleep(20)) {
     const startMs = performance.now()
     await subject.write(acknowledged.length + 1)
     waitsMs.push(performance.now() - startMs)
@@ -115,27 +134,33 @@ async function writeSteadily(subject: Subject, acknowledged: Acknowledged): Prom
   return quantile(waitsMs, 0.99)
 }
 
-/** Runs a load from the end of a snapshot on, and prints what the snapshots cost meanwhile. */
-async function observe(cluster: LocalCluster, label: string, load: () => Promise<number>) {
+/** Runs a load for `seconds` or until the next snapshot, and prints what the snapshots cost. */
+async function observe(cluster: LocalCluster, label: string, load: Load, seconds?: number) {
   const node = cluster.node(0)
   const first: WireVolumeSnapshot = await node.api('POST', `${route}/snapshots`)
   const cpuS = () => cluster.nodes.reduce((sum, { pid }) => sum + cpuUs(pid) / 1e6, 0)
-  const cpuBeforeS = cpuS()
-  const loading = load()
+  const [cpuBeforeS, startMs] = [cpuS(), performance.now()]
+  const end = new AbortController()
+  const loading = load(end.signal)
   let atRiskS = 0
-  for (; Bun.peek.status(loading) === 'pending'; await Bun.sleep(330)) {
+  while (!end.signal.aborted) {
+    await Bun.sleep(330)
     const [volume]: WireVolume[] = (await node.api('GET', '/fnd/v1/volumes')).items
     atRiskS = Math.max(atRiskS, volume?.seconds_at_risk ?? 0)
+    const hasNext = (volume?.last_snapshot?.number ?? 0) > first.number
+    if (seconds === undefined ? hasNext : secondsSince(startMs) >= seconds) end.abort()
   }
+  const value = await loading
+  const tookS = secondsSince(startMs)
+  const cpuPercent = Math.round((100 * (cpuS() - cpuBeforeS)) / tookS)
   const all: WireVolumeSnapshot[] = (await node.api('GET', `${route}/snapshots`)).items
   const pausesMs = all.filter(one => one.number > first.number).map(one => one.pause_ms)
-  const value = await loading
   console.log(
-    `${label}: ${value.toFixed(1)}; ${pausesMs.length} snapshots, which paused for ` +
-      `${median(pausesMs) || 0} ms (at most ${Math.max(0, ...pausesMs)}); up to ${atRiskS} s at ` +
-      `risk; the nodes used ${Math.round((100 * (cpuS() - cpuBeforeS)) / seconds)} % of a core`,
+    `${label}: ${value.toFixed(1)}; ${pausesMs.length} snapshots in ${tookS.toFixed(0)} s, which ` +
+      `paused for ${median(pausesMs) || 0} ms (at most ${Math.max(0, ...pausesMs)}); up to ` +
+      `${atRiskS} s at risk; the nodes used ${cpuPercent} % of a core`,
   )
-  return { value, atRiskS }
+  return { value, atRiskS, tookS }
 }
 
 async function measure(kind: string) {
@@ -145,15 +170,18 @@ async function measure(kind: string) {
   const subject = await (kind === 'sqlite' ? deploySqlite : deployPgbench)(node, user)
   await node.api('POST', `${route}/move`, { node: 3 })
   const acknowledged: Acknowledged = []
-  const steady = () => writeSteadily(subject, acknowledged)
-  const setInterval = (text: string) => user.ok(`fns update shop/db --snapshot-every=${text}`)
-
-  await setInterval('1m')
-  const rareP99 = await observe(cluster, `${kind}, 1m, p99 in ms`, steady)
-  const rarePeak = await observe(cluster, `${kind}, 1m, writes a second`, subject.peakRate)
-  await setInterval('')
-  const peak = await observe(cluster, `${kind}, default, writes a second`, subject.peakRate)
-  const p99 = await observe(cluster, `${kind}, default, p99 in ms`, steady)
+  async function compare(figure: string, load: Load) {
+    async function run(interval: string, seconds: number | undefined) {
+      await user.ok(`fns update shop/db --snapshot-every=${interval}`)
+      await subject.checkpoint?.()
+      return observe(cluster, `${kind}, ${interval || 'default'}, ${figure}`, load, seconds)
+    }
+    const rare = await run('1m', Number(values.seconds) || undefined)
+    const { value, atRiskS } = await run('', rare.tookS)
+    return { ratio: value / rare.value, atRiskS }
+  }
+  const peak = await compare('writes a second', subject.peakRate)
+  const p99 = await compare('p99 in ms', end => writeSteadily(subject, acknowledged, end))
   // The loss depends on the moment, so the writes go on until the home is killed.
   for (const endMs = Date.now() + 3000 * Math.random(); Date.now() < endMs; await Bun.sleep(20)) {
     await subject.write(acknowledged.length + 1)
@@ -168,8 +196,8 @@ async function measure(kind: string) {
     lostS: (killedMs - (acknowledged[lastId] ?? killedMs)) / 1000,
     atRiskS: p99.atRiskS,
     peakAtRiskS: peak.atRiskS,
-    p99Ratio: p99.value / rareP99.value,
-    peakRatio: peak.value / rarePeak.value,
+    p99Ratio: p99.ratio,
+    peakRatio: peak.ratio,
   }
 }
 
@@ -181,9 +209,10 @@ table([
   ...results.map(one => Object.values(one)),
 ])
 printFigures(
-  results.flatMap(({ kind, lostS, atRiskS, p99Ratio, peakRatio }): Figure[] => [
+  results.flatMap(({ kind, lostS, atRiskS, peakAtRiskS, p99Ratio, peakRatio }): Figure[] => [
     { name: `${kind}: lost`, value: lostS, unit: 's', targetMax: 5 },
     { name: `${kind}: most at risk`, value: atRiskS, unit: 's', targetMax: 5 },
+    { name: `${kind}: the same at the peak rate`, value: peakAtRiskS, unit: 's', targetMax: 5 },
     { name: `${kind}: p99 of writes`, value: p99Ratio, unit: '×', targetMax: 2 },
     { name: `${kind}: peak rate of writes`, value: peakRatio, unit: '×', targetMin: 0.85 },
   ]),
