@@ -7,7 +7,7 @@ export const timeBoundExamples =
 const timePattern =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d)?(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)?)?$/
 
-/** Turns a zone as people and `date` write it, such as ` UTC` or ` +0100`, into that of ISO 8601. */
+/** Turns a zone as `date` writes it, such as ` UTC` or ` +0100`, into that of ISO 8601. */
 function withIsoZone(text: string): string {
   return text
     .toUpperCase()

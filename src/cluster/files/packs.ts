@@ -12,10 +12,13 @@ import { Bodies } from '../../store/queue/bodies.ts'
 import type { Reads } from '../../store/state/state.ts'
 import type { FileKind } from './kind.ts'
 import type { FileReplicator } from './replicator.ts'
+import { inBlocks } from './stream.ts'
 
 export const packsDirName = 'packs'
 
 const graceMs = 15 * 60_000
+/** Each write waits for another thread, which takes longer on a busy machine than the write. */
+const writeBytes = 2 ** 20
 
 type SnapshotPacks = Pick<StoredSnapshot, 'root' | 'packs'>
 
@@ -165,7 +168,7 @@ export class Packs implements Disposable {
       },
       store: async (hash, { bytes, chunks }) => {
         if (spaceForVolumes(dirname(this.dir)).spareBytes < bytes) throw new FndError('disk-full')
-        await this.files.put(chunks, bytes, file => {
+        await this.files.put(inBlocks(chunks, Math.min(bytes, writeBytes)), bytes, file => {
           if (file.hash !== hash) throw new FndError('pack-damaged', { detail: hash })
         })
       },

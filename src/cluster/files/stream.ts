@@ -1,4 +1,4 @@
-/** Watches a transfer between nodes for progress, and ends one that has stalled. */
+/** Watches a transfer between nodes for progress, ends one that has stalled, and joins chunks. */
 
 import { FndError } from '../../base/errors.ts'
 import type { TimerClock } from '../../base/time/clock.ts'
@@ -62,4 +62,25 @@ export async function* withProgress(
     onProgress()
     yield chunk
   }
+}
+
+/** Joins small chunks. Each block is valid only until the next one is asked for. */
+export async function* inBlocks(
+  chunks: AsyncIterable<Uint8Array>,
+  blockBytes: number,
+): AsyncGenerator<Uint8Array> {
+  const block = Buffer.allocUnsafe(blockBytes)
+  let filled = 0
+  for await (const chunk of chunks) {
+    if (filled > 0 && filled + chunk.length > blockBytes) {
+      yield block.subarray(0, filled)
+      filled = 0
+    }
+    if (chunk.length >= blockBytes) yield chunk
+    else {
+      block.set(chunk, filled)
+      filled += chunk.length
+    }
+  }
+  if (filled > 0) yield block.subarray(0, filled)
 }

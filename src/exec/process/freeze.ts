@@ -15,6 +15,8 @@ import {
 
 /** The longest wait for a pause: a process stops only after a disk flush that it has begun. */
 const freezeMsMax = 10_000
+/** Most processes stop within microseconds, so a timer would only lengthen the pause. */
+const promptStopMs = 1
 const pidsPerTurn = 64
 
 /**
@@ -69,10 +71,11 @@ function* generationsOf(processes: readonly ProcessEntry[]): Generator<number[]>
 }
 
 async function stopAll(pids: readonly number[], deadlineMs: number): Promise<void> {
+  const sleepAfterMs = performance.now() + promptStopMs
   for (let running = pids; running.length > 0; running = running.filter(pid => !isStopped(pid))) {
     if (performance.now() > deadlineMs)
       throw new FndError('volume-failed', { detail: 'a process did not pause for a snapshot' })
     killAll(running, 'SIGSTOP')
-    await Bun.sleep(1)
+    await (performance.now() < sleepAfterMs ? nextTurn(systemClock) : Bun.sleep(1))
   }
 }

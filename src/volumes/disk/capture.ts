@@ -286,7 +286,7 @@ export class Capture implements Disposable {
     const { damaged, isFrequent, compacts } = this.#request
     this.#packs.retireLost(damaged)
     if (this.#request.mergesTiny) this.#packs.mergeTiny(this.#writer)
-    if (isFrequent) this.#packs.moveWasteful(this.#writer)
+    if (isFrequent) this.#packs.moveWasteful(this.#writer, compacts)
     else if (compacts) this.#packs.retireWasteful()
   }
 }

@@ -52,11 +52,12 @@ export class PackUsage {
   }
 
   /**
-   * Copies about one pack's worth of chunks out of wasteful packs. This reads no file, so it adds
-   * nothing to the pause, and also serves files that the snapshot keeps but the volume has lost.
+   * Copies chunks out of wasteful packs: one pack's worth if there is time, and otherwise only a
+   * few. This reads no file, so it adds nothing to the pause, and also serves files that the
+   * snapshot keeps but the volume has lost.
    */
-  moveWasteful(writer: PackWriter): void {
-    this.#move(this.#wasteful(), writer)
+  moveWasteful(writer: PackWriter, hasTime: boolean): void {
+    this.#move(this.#wasteful(), writer, hasTime ? packBytesMax : tinyPackBytes)
   }
 
   /** Like `moveWasteful`, for the many tiny packs that frequent snapshots leave. */
@@ -65,14 +66,14 @@ export class PackUsage {
     const tiny = this.#catalog
       .rows<WastefulPack>(sql, tinyPackBytes)
       .filter(([id]) => !this.retired.has(id))
-    if (tiny.length > tinyPacksMax) this.#move(tiny, writer)
+    if (tiny.length > tinyPacksMax) this.#move(tiny, writer, packBytesMax)
   }
 
-  #move(candidates: readonly WastefulPack[], writer: PackWriter): void {
+  #move(candidates: readonly WastefulPack[], writer: PackWriter, bytesMax: number): void {
     let bytes = 0
     const packs = candidates.filter(([, , usedBytes]) => {
       bytes += usedBytes
-      return bytes <= packBytesMax
+      return bytes <= bytesMax
     })
     if (packs.length === 0 || !writer.hasRoomFor(2 * packBytesMax)) return
     using handles = new DisposableStack()

@@ -45,8 +45,11 @@ export class BaseCopy {
   readonly path: string
   state: CopyState
   readonly #deps: CopyDeps
+  /** The first segment that may have grown since it was last read. */
+  #openSegment: number
 
   constructor(deps: CopyDeps, path: string, state: CopyState) {
+    this.#openSegment = state.lastSegment
     this.#deps = deps
     this.path = path
     this.state = state
@@ -73,8 +76,7 @@ export class BaseCopy {
     this.#copyWal(dir, lastSegment)
     if (step === 'first') {
       this.#copyArchiveStatus(dir)
-      const newWalBytes = (lastSegment - this.state.lastSegment) * control.segmentBytes
-      this.#renewSlice(dir, sliceBytesOf(newWalBytes))
+      this.#renewSlice(dir, sliceBytesOf(this.state, { control, lastSegment }, spareBytes))
     }
     if (step !== 'frozen') return undefined
     this.state = { ...this.state, lastSegment }
@@ -117,13 +119,18 @@ export class BaseCopy {
     this.state = { ...this.state, control, dataBytes, renewal: undefined }
   }
 
+  /**
+   * A segment is complete once the next has begun, so it is read only once after that. If it was
+   * recycled during that read, the pause finds it gone, which is a doubt.
+   */
   #copyWal(dir: DataDirectory, lastSegment: number): void {
     const { control } = this.state
-    for (let segment = this.state.lastSegment; segment <= lastSegment; segment++) {
+    for (let segment = this.#openSegment; segment <= lastSegment; segment++) {
       const end = segment < lastSegment ? Infinity : dir.writtenBytesOf(control, segment)
       const path = `${this.path}/pg_wal/${segmentNameOf(control, segment)}`
       this.#deps.read([path], { start: 0, end, dropsRest: true })
     }
+    this.#openSegment = lastSegment
   }
 
   /** Without these files, a recovered server would archive all segments of the copy again. */

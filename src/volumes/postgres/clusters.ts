@@ -24,6 +24,7 @@ export class Clusters {
   readonly #followed = new Set<BaseCopy>()
   /** The bases that this snapshot has made, by their paths. */
   readonly #made = new Map<string, Omit<CopyState, 'dataBytes'>>()
+  readonly #plainDirs = new Set<string>()
   #hasFollowed = false
 
   constructor(deps: ClustersDeps) {
@@ -59,7 +60,7 @@ export class Clusters {
     const step = isFrozen ? 'frozen' : this.#hasFollowed ? 'again' : 'first'
     for (const copy of this.#followed) {
       copy.state = { ...copy.state, isHeld: true }
-      using dir = new DataDirectory(this.#deps.files, copy.path)
+      using dir = new DataDirectory(this.#deps.files, copy.path, this.#plainDirs)
       const doubt = copy.follow(dir, spareBytes, step)
       if (doubt === undefined) continue
       this.doubt = doubt

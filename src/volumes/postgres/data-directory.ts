@@ -1,6 +1,7 @@
 /** Looks into a PostgreSQL data directory that its server may be changing. No link is followed. */
 import { type Dirent, lstatSync, readdirSync } from 'node:fs'
 import { ignoreCodes } from '../../base/errors.ts'
+import { latestTimeOf } from '../disk/system.ts'
 import { Handle, readFully } from '../disk/walk.ts'
 import { type Facts, heldDirs } from './decide.ts'
 import {
@@ -29,9 +30,14 @@ export class DataDirectory implements Disposable {
   readonly control: Control | undefined
   readonly #handles = new DisposableStack()
   readonly #dirs = new Map<string, Handle | undefined>()
+  readonly #plainDirs: Set<string>
 
-  /** `path` is the directory's path in the index. */
-  constructor(files: string, path: string) {
+  /**
+   * `path` is the directory's path in the index. `plainDirs` remembers the directories that had
+   * only PostgreSQL's own files, by inode and time, so that a pause need not list them again.
+   */
+  constructor(files: string, path: string, plainDirs = new Set<string>()) {
+    this.#plainDirs = plainDirs
     let dir: Handle | undefined = this.#handles.use(new Handle(files))
     for (const name of path.split('/').slice(1)) dir = this.#enter(dir, name)
     this.#dirs.set('', dir)
@@ -119,10 +125,22 @@ export class DataDirectory implements Disposable {
     const other = databases.find(entry => !entry.isDirectory() || !/^\d+$/.test(entry.name))
     if (other !== undefined) return `base/${other.name}`
     for (const dir of ['global', ...databases.map(({ name }) => `base/${name}`)]) {
-      const found = this.#list(dir).find(one => !one.isFile() || !tablePattern.test(one.name))
-      if (found !== undefined) return `${dir}/${found.name}`
+      const name = this.#findForeignName(dir)
+      if (name !== undefined) return `${dir}/${name}`
     }
     return undefined
+  }
+
+  #findForeignName(dir: string): string | undefined {
+    const stats = this.#dir(dir)?.stats
+    if (stats === undefined) return undefined
+    const stamp = `${stats.dev} ${stats.ino} ${stats.ctimeMs}`
+    if (this.#plainDirs.has(stamp)) return undefined
+    // A change within the same tick would keep the time.
+    const hasRested = latestTimeOf(stats.ctimeMs) < Date.now()
+    const found = this.#list(dir).find(one => !one.isFile() || !tablePattern.test(one.name))
+    if (found === undefined && hasRested) this.#plainDirs.add(stamp)
+    return found?.name
   }
 
   #markOf(paths: readonly string[]): string {

@@ -49,6 +49,8 @@ const changeReasons = {
 const renewalBytes = { min: 32 * 2 ** 20, max: 2 ** 30 }
 /** A renewal has failed to keep up once this many times the WAL that began it has accumulated. */
 const renewalLagMax = 8
+const sliceBytesMin = 16 * 2 ** 20
+const slicePerWalMax = 4
 
 /** Why no snapshot of this directory can be continued with WAL alone. */
 export function findObstacle(facts: Facts): string | undefined {
@@ -98,11 +100,20 @@ export function isRenewalDue(base: Base, control: Control, spareBytes: number): 
 }
 
 /**
- * How much one snapshot copies of the tables. Each page that changes is also in the WAL, so twice
- * the new WAL outpaces the writes.
+ * How much one snapshot copies of the tables. Each page that changes is also in the WAL, so more
+ * than the new WAL outpaces the writes. A large slice delays its snapshot, so the slices are that
+ * large only as the extra WAL approaches the amount that is a doubt.
  */
-export function sliceBytesOf(newWalBytes: number): number {
-  return 16 * 2 ** 20 + 2 * newWalBytes
+export function sliceBytesOf(
+  base: Base,
+  facts: Pick<Base, 'control' | 'lastSegment'>,
+  spareBytes: number,
+): number {
+  const { control, lastSegment } = facts
+  const newWalBytes = (lastSegment - base.lastSegment) * control.segmentBytes
+  const extraBytesMax = Math.max(1, Math.min(spareBytes, renewalLagMax * renewalBytesOf(base)))
+  const urgency = extraWalBytes(base, control) / extraBytesMax
+  return sliceBytesMin + urgency * slicePerWalMax * newWalBytes
 }
 
 /** What recovery of the copy replays beyond what a crash of the server would. */

@@ -14,11 +14,13 @@ export interface SnapshotCost {
 export const frequentIntervalMsMin = 1000
 /** Pauses take 1 % of the time, so that they hardly show in the 99th percentile of requests. */
 const waitPerPause = 100
-/** With this interval less than 5 s are lost, which is worth pausing for up to 3 % of the time. */
-const preferredIntervalMsMax = 3000
+const waitPerDuration = 3
+/** With a snapshot this often, less than 5 s are lost, which is worth a higher cost. */
+const preferredPeriodMsMax = 3000
 const tolerablePauseMs = 75
 const waitPerLongPause = 120
-const waitPerDuration = 3
+/** Waiting after a shorter snapshot would seldom save work: the next one has more to copy. */
+const tolerableDurationMs = 2000
 /** Checks that find no change take at most half a percent of the time in the long run. */
 const waitPerCheck = 200
 /** Those checks slow down gradually, because a volume that has just changed may change again. */
@@ -27,11 +29,12 @@ const waitPerIdleMs = 0.25
 /** The wait that a snapshot of this cost calls for. */
 export function intervalAfterMs(cost: SnapshotCost): number {
   const { pauseMs, durationMs, copiedBytes, limitBytes } = cost
+  const cheapMs = Math.max(waitPerPause * pauseMs, waitPerDuration * durationMs)
   return Math.max(
     frequentIntervalMsMin,
-    Math.min(waitPerPause * pauseMs, preferredIntervalMsMax),
+    Math.min(cheapMs, preferredPeriodMsMax - durationMs),
     waitPerLongPause * (pauseMs - tolerablePauseMs),
-    waitPerDuration * durationMs,
+    waitPerDuration * (durationMs - tolerableDurationMs),
     // The snapshots of a minute add no more to the disks than a single one could.
     (defaultIntervalMs * copiedBytes) / limitBytes,
   )

@@ -56,6 +56,8 @@ interface LongPause {
 
 /** Somebody waits for a manual snapshot, so it seldom takes on the work of compacting. */
 const manualCompactionEveryMs = 3_600_000
+/** A frequent snapshot compacts 32 MiB, which frees at least as much, and so keeps up with this. */
+const uncompactedBytesMax = 32 * 2 ** 20
 /** The wait for a new volume's first snapshot, and after one has failed. */
 const snapshotSoonMs = 10_000
 /**
@@ -93,6 +95,8 @@ export class Snapshotter {
   /** The last time at which a snapshot was known to hold all writes. */
   #savedMs: number
   #compactedMs: number
+  /** What frequent snapshots have copied since the last compaction. */
+  #uncompactedBytes = 0
   #isCapturing = false
   /** When the last successful snapshot began. */
   #readMs = -Infinity
@@ -229,6 +233,7 @@ export class Snapshotter {
 
   /** Each snapshot postpones the periodic one, so frequent ones must compact instead of it. */
   shouldCompact(reason: SnapshotReason): boolean {
+    if (reason === routine && this.#uncompactedBytes >= uncompactedBytesMax) return true
     const everyMs = reason === routine ? defaultIntervalMs : manualCompactionEveryMs
     return this.#now() - this.#compactedMs >= everyMs
   }
@@ -301,7 +306,8 @@ export class Snapshotter {
       this.failure = undefined
       this.#instantMs = instantMs
       this.#readMs = beganMs
-      if (compacts) this.#compactedMs = beganMs
+      if (compacts) [this.#compactedMs, this.#uncompactedBytes] = [beganMs, 0]
+      else if (isFrequent) this.#uncompactedBytes += captured.copiedBytes
       this.#savedMs = instantMs
       this.#lastDelayMs = this.#now() - instantMs
       this.#lastDurationMs = this.#now() - beganMs

@@ -198,7 +198,7 @@ export function testWal(version: Version, launch: Launch): void {
     await other.start(...settings)
     const beforePause = async () => {
       fs.writeFileSync(join(volume.data, 'upload'), 'the last one')
-      await server.sql(addRows)
+      await server.sql(...switchSegment, ...switchSegment, addRows)
     }
     const last = await volume.snapshot({ beforePause })
     expect(last).toMatchObject({ isFull: false, doubt: 'it has restarted' })

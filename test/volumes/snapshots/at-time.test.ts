@@ -52,7 +52,8 @@ test('a time of day in the future is refused, except for last night', () => {
 test('a time without an offset gets a note outside UTC', () => {
   expect(zoneNoteOf('14:03:20', -330)).toEndWith('--at 14:03:20-05:30')
   expect(zoneNoteOf('2026-03-09 23:00', 60)).toEndWith("--at '2026-03-09 23:00+01:00'")
-  for (const text of ['14:03+01:00', '14:03Z', '14:03 UTC', '14:03 +01:00', '2h']) expect(zoneNoteOf(text, 60)).toBeUndefined()
+  for (const text of ['14:03+01:00', '14:03Z', '14:03 UTC', '14:03 +01:00', '2h'])
+    expect(zoneNoteOf(text, 60)).toBeUndefined()
   expect(zoneNoteOf('14:03:20', 0)).toBeUndefined()
 })
 

@@ -26,6 +26,7 @@ export async function pass(seconds: number): Promise<void> {
 
 interface Behaviour {
   bytes?: number
+  copiedBytes?: number
   copyMs?: number
   freezeMs?: number
   readMs?: number
@@ -44,6 +45,8 @@ export class FakeApp implements Disposable {
   readonly events: string[] = []
   readonly disks: Record<string, Behaviour> = {}
   defaults: Behaviour = {}
+  limitBytes = 1
+  compactionCount = 0
   readonly times: Record<string, (number | string)[]> = {}
   readonly calls: PeerHandlers['calls'][] = [{}, {}]
   readonly nodes: readonly [VolumeReconciler, VolumeReconciler]
@@ -159,7 +162,7 @@ export class FakeApp implements Disposable {
     const users = {
       versionsOf: () => new Map(),
       serversIn: () => new Map(Object.entries({ 'shop/db': [], 'shop/app': ['shop/db'] })),
-      settingsOf: () => ({ limitBytes: 1, failsOver: false }),
+      settingsOf: () => ({ limitBytes: this.limitBytes, failsOver: false }),
       snapshotTimesOf: (name: string) => this.times[name],
       evict: nothing,
       prepare: nothing,
@@ -167,9 +170,12 @@ export class FakeApp implements Disposable {
     return new VolumeReconciler({ cluster, disk, users, log: pino({ level: 'silent' }) } as never)
   }
 
-  async #capture({ id, last }: Volume, { needsPause, frozen }: CaptureOptions): Promise<object> {
+  async #capture({ id, last }: Volume, options: CaptureOptions): Promise<object> {
+    const { needsPause, frozen, compacts } = options
+    if (compacts) this.compactionCount += 1
     const {
       bytes = 2 ** 33,
+      copiedBytes = 0,
       copyMs = 1,
       readMs = 1,
       isUnchanged,
@@ -185,6 +191,6 @@ export class FakeApp implements Disposable {
         if (readMs > 0) await sleep(clock, readMs)
         this.events.push(`read ${id}`)
       })
-    return { root, packs: {}, sizes: { data: bytes }, copiedBytes: 0 }
+    return { root, packs: {}, sizes: { data: bytes }, copiedBytes }
   }
 }

@@ -23,7 +23,9 @@ test('the interval follows the pause, the duration and the bytes of a snapshot',
   const cost = { pauseMs: 0, durationMs: 50, copiedBytes: 0, limitBytes: 1000 }
   const intervals = [5, 20, 100, 200, 575].map(pauseMs => intervalAfterMs({ ...cost, pauseMs }))
   expect(intervals).toEqual([1000, 2000, 3000, 15_000, 60_000])
-  expect(intervalAfterMs({ ...cost, durationMs: 2000 })).toBe(6000)
+  const waits = [500, 1000, 2000, 4000].map(durationMs => intervalAfterMs({ ...cost, durationMs }))
+  expect(waits).toEqual([1500, 2000, 1000, 6000])
+  expect(intervalAfterMs({ ...cost, pauseMs: 50, durationMs: 700 })).toBe(2300)
   expect(intervalAfterMs({ ...cost, copiedBytes: 500 })).toBe(30_000)
 })
 
@@ -42,6 +44,17 @@ test('only an upgraded cluster follows the writes, and not with an interval', as
     other.changeCluster(cluster)
     expect(await recordsIn(other, 30)).toEqual(['db'])
   }
+})
+
+test('snapshots compact once a minute, or as soon as they have copied a pack', async () => {
+  using app = await start({ db: 1 })
+  app.limitBytes = 2 ** 40
+  const count = (await recordsIn(app, 100)).length
+  expect(app.compactionCount).toBe(1)
+  app.disks.db = { copiedBytes: 2 ** 24 }
+  await pass(100)
+  expect(app.compactionCount).toBeGreaterThan(count / 4)
+  expect(app.compactionCount).toBeLessThan(count / 2)
 })
 
 test('a volume that does not change is left alone until its next write', async () => {

@@ -6,6 +6,7 @@ import {
   findDoubt,
   heldDirs,
   isRenewalDue,
+  sliceBytesOf,
 } from '../../../src/volumes/postgres/decide.ts'
 import { type Control, parseControl, segmentNameOf } from '../../../src/volumes/postgres/formats.ts'
 
@@ -69,6 +70,13 @@ test('a renewal follows the size of the tables, and begins long before the volum
   expect([isDue(32, 1), isDue(100, 400), isDue(1024, 1e5)]).not.toContain(false)
   expect(isDue(10, 400, 40 * mib)).toBe(true)
   expect(findDoubt(base, after(41), 40 * mib)).toContain('would not fit')
+})
+
+test('the slices of a renewal outpace the WAL long before that has grown too fast', () => {
+  const sliceMib = (walMib: number, spare = spareBytes) =>
+    sliceBytesOf(base, { control: after(walMib).control, lastSegment: 12 }, spare) / mib
+  expect([100, 200, 400].map(walMib => sliceMib(walMib))).toEqual([96, 176, 336])
+  expect(sliceMib(100, 200 * mib)).toBe(336)
 })
 
 test('the name of a segment depends on its size', () => {
