@@ -162,6 +162,8 @@ test('the calls of a renamed function are counted, kept, and run by its successo
   expect(await work.fails('calls redrive --failed shop/old')).toContain('left 3 calls')
 
   await work.ok(`calls redrive ${moved.id} --to shop/new`)
+  expect(await stateOf(fnd, moved)).toMatchObject({ queue_paused: true })
+  await work.ok('calls resume shop/new')
   expect(await work.get(`${moved.location}/response?wait=30`)).toBe('sent new')
 
   name('old')

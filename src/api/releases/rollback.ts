@@ -140,10 +140,11 @@ function retriesOf({ state, clock }: Deps, app: App, { to }: RollbackInput): Obj
 
 /** Going further back would undo a good deploy, and keep the change that the user may mean. */
 function onlyKept(app: App, { release, plan }: Target): FndError {
-  const further = `; to go further back: fnd rollback ${shellWord(`${app.name}/`)} --to ${release.previous}`
+  const command = `fnd rollback ${shellWord(`${app.name}/`)} --to ${release.previous}`
+  const further = release.previous === undefined ? '' : `; to go further back: ${command}`
   return impossible(
     `${app.name} differs from release ${release.number} only in what you must change by hand ` +
-      `(${plan.keptSettings.join('; ')}), so nothing was changed${release.previous ? further : ''}`,
+      `(${plan.keptSettings.join('; ')}), so nothing was changed${further}`,
   )
 }
 

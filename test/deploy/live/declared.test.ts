@@ -101,6 +101,14 @@ test('a trigger goes with its entry in the file, but not because of a flag', asy
   expect(await triggersOf('urls')).toEqual(['manual'])
 })
 
+test('a function that the file has dropped keeps its trigger until --prune', async () => {
+  await deploy('dropped', { a: job({}), b: job({}) })
+  await deploy('dropped', { b: job({}) })
+  expect(await triggersOf('dropped')).toEqual(['a', 'b'])
+  await deploy('dropped', { b: job({}) }, ' --prune')
+  expect(await triggersOf('dropped')).toEqual(['b'])
+})
+
 test('--start is remembered, follows a rollback, and can be forgotten', async () => {
   const script = (word: string) => `#!/bin/sh\nWORD=${word} exec bun a.js`
   work.write({
