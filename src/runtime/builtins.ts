@@ -26,6 +26,8 @@ export interface Builtins {
   sourceOf(call: unknown): string
   /** Accepts any method, and a stream as the body of each. */
   newRequest(url: string, init: RequestInit | Request): Request
+  /** A response that only the runtime's own server may read. */
+  finalResponse(text: string, init: ResponseInit): Response
   /** Whether the headers of a response can be changed, and describe its body. */
   isEditable(response: Response): boolean
 }
@@ -39,5 +41,6 @@ export const builtins: Builtins = {
   stripAnsi: text => Bun.stripANSI(text),
   sourceOf: call => Function.prototype.toString.call(call),
   newRequest: (url, init) => new Request(url, init),
+  finalResponse: (text, init) => new Response(text, init),
   isEditable: () => true,
 }

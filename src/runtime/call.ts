@@ -11,7 +11,10 @@ const shortBodyBytesMax = 64 * 1024
 
 /** Whether a request has a body that fnd sends in one write with its head. */
 export function hasShortBody(headers: Headers): boolean {
-  const length = Number(headers.get('content-length'))
+  return isShortLength(Number(headers.get('content-length')))
+}
+
+export function isShortLength(length: number): boolean {
   return length > 0 && length <= shortBodyBytesMax
 }
 

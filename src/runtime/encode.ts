@@ -1,5 +1,6 @@
 /** Turns a handler's result into the response for fnd; see `runtime-protocol.ts`. */
 
+import { builtins } from '#builtins'
 import { connectionOptions } from '../http/headers.ts'
 import { escapePrefix, serverHeaders, statusHeader } from '../http/runtime-protocol.ts'
 import { callerPrefix } from '../http/trigger-request.ts'
@@ -92,9 +93,9 @@ export function encodeValue(value: unknown, status = 200, headers?: Headers): Re
     return encodeResponse(response)
   }
   const { body, type } = bodyFrom(value)
-  if (headers === undefined && status === 200 && type === jsonType) {
+  if (headers === undefined && status === 200 && type === jsonType && typeof body === 'string') {
     jsonInit ??= { headers: new Headers({ 'content-type': jsonType }) }
-    return new Response(body, jsonInit)
+    return builtins.finalResponse(body, jsonInit)
   }
   const own = headers ?? new Headers()
   if (type !== '' && !own.has('content-type')) own.set('content-type', type)

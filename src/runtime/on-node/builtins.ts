@@ -5,6 +5,7 @@ import { lookup, mimes } from 'mrmime'
 import type { Builtins } from '../builtins.ts'
 import { cookieLine, NodeCookieJar } from './cookies.ts'
 import { normalised } from './function-text.ts'
+import { newRequest } from './requests.ts'
 
 const load = createRequire(import.meta.url)
 
@@ -17,7 +18,15 @@ export const builtins: Builtins = {
   stripAnsi: stripVTControlCharacters,
   sourceOf,
   newRequest,
+  finalResponse: (text, init) => Object.assign(new Response(null, init), { [textKey]: text }),
   isEditable,
+}
+
+/** Node would turn the text of a `finalResponse` into a stream, so it is kept beside the body. */
+const textKey = Symbol('text')
+
+export function textOf(response: Response & { [textKey]?: string }): string | undefined {
+  return response[textKey]
 }
 
 /** `fetch` and `Response.redirect` freeze the headers. `decoding-fetch.ts` may replace them. */
@@ -43,17 +52,4 @@ const utf8Types = /^(?:text\/(?:html|css|javascript|plain)|application\/json)$/
 function mediaTypeOf(fileName: string): string {
   const type = lookup(fileName) ?? 'application/octet-stream'
   return utf8Types.test(type) ? `${type};charset=utf-8` : type
-}
-
-/** Node's `Request` refuses these methods, and a body with GET or HEAD. */
-const refusedMethods = /^(?:CONNECT|TRACE|TRACK)$/i
-
-function newRequest(url: string, init: RequestInit | Request): Request {
-  const { method = 'GET', headers, body = null, signal } = init
-  const isRefused = refusedMethods.test(method) || (body !== null && /^(?:GET|HEAD)$/.test(method))
-  const options = { method: isRefused ? 'POST' : method, headers, body, signal, duplex: 'half' }
-  const request = new Request(url, options as RequestInit)
-  if (isRefused) Object.defineProperty(request, 'method', { value: method })
-  // A request's own signal stops following the given one once the request has been collected.
-  return signal ? Object.defineProperty(request, 'signal', { value: signal }) : request
 }

@@ -5,6 +5,7 @@ import type { Server } from 'node:http'
 import Module from 'node:module'
 import { basename } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { setFlagsFromString } from 'node:v8'
 import { Calls } from '../calls.ts'
 import type { Engine, Exports } from '../engine.ts'
 import { bundledPreload } from '../fixes/names.ts'
@@ -26,6 +27,7 @@ const node: Engine = {
   prepare(interceptor, manifest) {
     Object.defineProperty(process, Symbol.for(mainFileKey), { get: () => mainFile })
     Object.assign(globalThis, { awslambda })
+    collectSmallHeapAlone()
     removeHeadersOfDecodedBodies()
     if (manifest.platform === 'cloudflare') addWorkerGlobals()
     interceptor.installNode()
@@ -48,6 +50,14 @@ const node: Engine = {
     return import(pathToFileURL(file).href)
   },
   importPackage,
+}
+
+/** Up to this memory, the young generation is so small that helper threads only cost time. */
+const smallMemoryMbMax = 256
+
+function collectSmallHeapAlone(): void {
+  if (Number(process.env.FN_MEMORY) <= smallMemoryMbMax)
+    setFlagsFromString('--no-parallel-scavenge')
 }
 
 /** An HTTPS server begins to speak HTTP at the event `secureConnection`. */

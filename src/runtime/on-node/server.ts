@@ -1,8 +1,10 @@
 /** Serves handlers of `Request` and `Response` with `node:http`. Bodies stream both ways. */
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
-import { builtins } from '#builtins'
+import { isShortLength } from '../call.ts'
 import type { Calls } from '../calls.ts'
 import type { CallServer } from '../engine.ts'
+import { textOf } from './builtins.ts'
+import { newCallController, newRequest, streamOf } from './requests.ts'
 
 /** A request's body is read this far ahead of its handler. */
 const aheadBytes = 64 * 1024
@@ -32,7 +34,9 @@ async function serveCall(
   outgoing: ServerResponse,
 ): Promise<void> {
   try {
-    const request = requestOf(incoming, outgoing)
+    const length = Number(incoming.headers['content-length'])
+    const whole = isShortLength(length) ? streamOf(await readWhole(incoming, length)) : undefined
+    const request = requestOf(incoming, outgoing, whole)
     await send(await (calls.refusalOf(request) ?? calls.run(request)), outgoing)
   } catch (error) {
     const response = calls.failure(error)
@@ -42,19 +46,36 @@ async function serveCall(
   }
 }
 
-function requestOf(incoming: IncomingMessage, outgoing: ServerResponse): Request {
-  const { method = 'GET', url, rawHeaders } = incoming
-  const headers = new Headers()
-  for (let at = 0; at < rawHeaders.length; at += 2)
-    headers.append(rawHeaders[at] ?? '', rawHeaders[at + 1] ?? '')
-  const caller = new AbortController()
-  outgoing.once('close', () => {
+/** fnd sends a short body in one write with its head, so the handler does not start later. */
+function readWhole(incoming: IncomingMessage, length: number): Promise<Uint8Array> {
+  return new Promise(resolve => {
+    const pieces: Buffer[] = []
+    let bytes = 0
+    incoming.on('data', (piece: Buffer) => {
+      bytes += piece.length
+      pieces.push(piece)
+      if (bytes === length) resolve(pieces.length === 1 ? piece : Buffer.concat(pieces))
+    })
+  })
+}
+
+function requestOf(
+  incoming: IncomingMessage,
+  outgoing: ServerResponse,
+  whole: ReadableStream<Uint8Array> | undefined,
+): Request {
+  const { method = 'GET', url, rawHeaders, headers: fields } = incoming
+  const caller = newCallController()
+  outgoing.on('close', () => {
     if (!outgoing.writableFinished) caller.abort()
   })
-  const hasBody = Number(headers.get('content-length')) > 0 || headers.has('transfer-encoding')
-  const body = hasBody ? bodyOf(incoming, outgoing) : null
-  const init = { method, headers, body, signal: caller.signal }
-  return builtins.newRequest(`http://${headers.get('host')}${url}`, init)
+  const hasBody = Number(fields['content-length']) > 0 || 'transfer-encoding' in fields
+  const body = whole ?? (hasBody ? bodyOf(incoming, outgoing) : null)
+  const request = newRequest(`http://${fields.host}${url}`, { method, body, signal: caller.signal })
+  const { headers } = request
+  for (let at = 0; at < rawHeaders.length; at += 2)
+    headers.append(rawHeaders[at] ?? '', rawHeaders[at + 1] ?? '')
+  return request
 }
 
 function bodyOf(incoming: IncomingMessage, outgoing: ServerResponse): ReadableStream<Uint8Array> {
@@ -86,44 +107,80 @@ function bodyOf(incoming: IncomingMessage, outgoing: ServerResponse): ReadableSt
   return new ReadableStream(source, new ByteLengthQueuingStrategy({ highWaterMark: aheadBytes }))
 }
 
-type Reader = ReadableStreamDefaultReader<Uint8Array | string>
+type Piece = Uint8Array | string
+type Reader = ReadableStreamDefaultReader<Piece>
 
-async function send({ status, headers, body }: Response, outgoing: ServerResponse): Promise<void> {
-  // Node frames the body itself, and a forwarded response describes another connection.
-  const passed = [...headers].filter(([name]) => !/^(?:transfer-encoding|trailer)$/.test(name))
-  const sendWhole = (content: Uint8Array | string = '') => {
-    const isOmitted = outgoing.req.method === 'HEAD' && headers.has('content-length')
-    // With a wrong length of the handler's, fnd would wait for bytes that never come.
-    const fields =
-      isOmitted || status === 204 || status === 304
-        ? passed
-        : [...passed.filter(isNotLength), ['content-length', String(Buffer.byteLength(content))]]
-    outgoing.writeHead(status, fields.flat()).end(content)
-  }
-  if (body === null) return sendWhole()
+async function send(response: Response, outgoing: ServerResponse): Promise<void> {
+  const { status, headers, body } = response
+  if (body === null) return sendWhole(response, outgoing, textOf(response))
   const reader = body.getReader() as Reader
   const cancel = () => void reader.cancel().catch(() => undefined)
   if (outgoing.destroyed) return cancel()
+  const { first, reading } = await readStart(reader)
+  if (reading === undefined) return sendWhole(response, outgoing, first)
   outgoing.once('close', cancel)
-  // A string or a buffer is a stream too. It has ended by the next turn, and then gets a length.
-  const nextTurn = new Promise<undefined>(resolve => setImmediate(resolve, undefined))
-  let reading = reader.read()
-  const first = await Promise.race([reading, nextTurn])
-  if (first !== undefined) {
-    reading = reader.read()
-    if (first.done || (await Promise.race([reading, nextTurn]))?.done) return sendWhole(first.value)
-  }
-  outgoing.writeHead(status, passed.flat()).flushHeaders()
+  if (outgoing.destroyed) return cancel()
+  outgoing.writeHead(status, fieldsOf(headers, true)).flushHeaders()
   if (outgoing.req.method === 'HEAD') return void outgoing.end()
-  if (first?.value !== undefined) outgoing.write(first.value)
+  if (first !== undefined) outgoing.write(first)
   for (let next = await reading; !next.done; next = await reader.read()) {
     if (!outgoing.write(next.value)) await drained(outgoing)
   }
   outgoing.end()
 }
 
-function isNotLength([name]: readonly string[]): boolean {
-  return name !== 'content-length'
+interface Start {
+  readonly first: Piece | undefined
+  /** The next read. Undefined if `first` is the whole body. */
+  readonly reading?: ReturnType<Reader['read']>
+}
+
+/** A string or a buffer is a stream too. It has ended by the next turn, and then gets a length. */
+function readStart(reader: Reader): Promise<Start> {
+  return new Promise((resolve, reject) => {
+    let first: Piece | undefined
+    let reading = reader.read()
+    let isLate = false
+    const nextTurn = setImmediate(() => {
+      isLate = true
+      resolve({ first, reading })
+    })
+    const take = ({ done, value }: Awaited<typeof reading>): void => {
+      if (isLate) return
+      if (done) {
+        clearImmediate(nextTurn)
+        resolve({ first })
+      } else if (first === undefined) {
+        first = value
+        reading = reader.read()
+        reading.then(take, reject)
+      } else resolve({ first, reading })
+    }
+    reading.then(take, reject)
+  })
+}
+
+function sendWhole(
+  { status, headers }: Response,
+  outgoing: ServerResponse,
+  content: Piece = '',
+): void {
+  const isOmitted = outgoing.req.method === 'HEAD' && headers.has('content-length')
+  // With a wrong length of the handler's, fnd would wait for bytes that never come.
+  const keepsLength = isOmitted || status === 204 || status === 304
+  const fields = fieldsOf(headers, keepsLength)
+  if (!keepsLength) fields.push('content-length', String(Buffer.byteLength(content)))
+  outgoing.writeHead(status, fields).end(content)
+}
+
+/** Node frames the body itself, and a forwarded response describes another connection. */
+function fieldsOf(headers: Headers, keepsLength: boolean): string[] {
+  const fields: string[] = []
+  for (const [name, value] of headers) {
+    if (name === 'transfer-encoding' || name === 'trailer') continue
+    if (keepsLength || name !== 'content-length') fields.push(name, value)
+  }
+  return fields
 }
 
 function drained(outgoing: ServerResponse): Promise<void> {

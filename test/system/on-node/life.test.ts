@@ -166,6 +166,40 @@ describe.each(nodeSpecs)('%s', spec => {
     await until(async () => /aborted.*cancelled/s.test(await logsOf(response)))
   })
 
+  test('a copy of a request is aborted with it, and no global is replaced', async () => {
+    const code = `const Original = AbortController
+    export default { async fetch(request) {
+      const copy = new Request(request)
+      request.signal.onabort = () => setTimeout(() => console.log(
+        'aborted:', copy.signal.aborted, AbortController === Original))
+      return new Response(new ReadableStream({ start: stream => stream.enqueue(Buffer.from('a')) }))
+    } }`
+    const fn = await deploy('copies.mjs', code)
+    // For a binary body, the runtime makes a second request from the one that it receives.
+    for (const body of ['text', Uint8Array.of(255)]) {
+      const caller = new AbortController()
+      const response = await fn.post('', { body, signal: caller.signal })
+      await response.body?.getReader().read()
+      caller.abort()
+      const logs = await until(async () => /aborted.*/.exec(await logsOf(response))?.[0])
+      expect(logs).toBe('aborted: true true')
+    }
+  })
+
+  test('a short body can be read once, or from a copy', async () => {
+    const code = `export default { async fetch(request) {
+      const copy = request.headers.has('copy') ? await request.clone().text() : null
+      const value = await request.json().catch(error => error.name)
+      const again = await request.text().catch(error => error.name)
+      return Response.json([copy, value, request.bodyUsed, again, request instanceof Request])
+    } }`
+    const fn = await deploy('reads.mjs', code)
+    const read = async (body: string, headers = {}) => (await fn.post(body, { headers })).json()
+    expect(await read('\ufeff"é"')).toEqual([null, 'é', true, 'TypeError', true])
+    expect(await read('{')).toEqual([null, 'SyntaxError', true, 'TypeError', true])
+    expect(await read('1', { copy: '1' })).toEqual(['1', 1, true, 'TypeError', true])
+  })
+
   test('a volume keeps its files', async () => {
     const code = `import { appendFileSync, readFileSync } from 'node:fs'
       export default (word: string) => {
