@@ -2,7 +2,7 @@
 
 import { FndError } from '../base/errors.ts'
 import { firstInvalidLine, likelyTextOf } from '../base/text.ts'
-import type { HttpRequest } from './server/request.ts'
+import { expectCollecting, type HttpRequest } from './server/request.ts'
 import { tooLarge } from './too-large.ts'
 
 /** Streams the body. A disconnect throws `client-gone`. The server discards any unread rest. */
@@ -23,7 +23,10 @@ export function readText(request: HttpRequest, bytesMax: number): Promise<string
   if (declared !== null && Number(declared) > bytesMax) {
     return Promise.reject(tooLarge(declared, bytesMax))
   }
-  if (declared === null) return readBytes(request, bytesMax).then(all => textOf(request, all))
+  if (declared === null) {
+    expectCollecting(request, bytesMax)
+    return readBytes(request, bytesMax).then(all => textOf(request, all))
+  }
   // The HTTP parser enforces the declared length. A stream for each small body would add a tenth to
   // the cost of a write.
   return request.bytes().then(

@@ -193,7 +193,7 @@ export class Balancer implements Placer {
     }
     const free = () => local.loadOf(route)?.free ?? 0
     const withdraw = (call: ActiveCall) => local.withdraw(call)
-    local.call(route, new ServedCall(request, head, { free, withdraw }))
+    local.call(route, new ServedCall(request, head, { free, withdraw, appId: route.app.id }))
   }
 
   /** Resolves when no call is in flight between this node and another. */

@@ -1,9 +1,11 @@
 /** A call that another node forwarded. It runs locally or is refused, never forwarded again. */
 
+import { Claim } from '../base/buffers.ts'
 import type { FndError } from '../base/errors.ts'
 import type { ActiveCall, Caller, CallRequest, FinishedCall } from '../exec/calls/active-call.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
 import { isEventStream } from '../http/content.ts'
+import { readAheadOf } from '../http/read-ahead.ts'
 import { parseContractLines } from '../http/trigger-request.ts'
 import { type CallHead, encodeResponseHead } from './call-wire.ts'
 
@@ -27,6 +29,7 @@ export interface BodyChunks {
 }
 
 export interface ServedCallDeps {
+  readonly appId: string
   /** The function's free slots. */
   readonly free: () => number
   readonly withdraw: (call: ActiveCall) => boolean
@@ -94,13 +97,13 @@ export class ServedCall implements CallRequest, Caller {
     const phases = call.phases(call.respondedMs)
     this.#request.respond(
       encodeResponseHead({ phases, free, length, headers }),
-      isWhole ? body : this.#openStream(headers, body),
+      isWhole ? body : this.#openStream(headers, chunksOf(body, this.#deps.appId)),
     )
   }
 
-  #openStream(headers: readonly string[], body: ReadableStream<Uint8Array>): BodyChunks {
-    this.#stream = { headers, chunks: chunksOf(body) }
-    return this.#stream.chunks
+  #openStream(headers: readonly string[], chunks: BodyChunks): BodyChunks {
+    this.#stream = { headers, chunks }
+    return chunks
   }
 
   endEventStream(): void {
@@ -117,11 +120,24 @@ export class ServedCall implements CallRequest, Caller {
   }
 }
 
-function chunksOf(body: ReadableStream<Uint8Array>): BodyChunks {
+/** The claim has no holder, because only the caller's node can close the caller's connection. */
+function chunksOf(body: ReadableStream<Uint8Array>, appId: string): BodyChunks {
   const reader = body.getReader()
+  const readAhead = readAheadOf(body)
+  readAhead.chargeTo(new Claim(undefined, appId))
+  let isCancelled = false
   return {
-    next: () => reader.read(),
-    // The rest is cancelled, so an error no longer matters.
-    cancel: () => void reader.cancel().then(undefined, () => undefined),
+    async next() {
+      readAhead.setSending(0)
+      const read = await reader.read()
+      if (!read.done && !isCancelled) readAhead.setSending(read.value.length)
+      return read
+    },
+    cancel() {
+      isCancelled = true
+      readAhead.setSending(0)
+      // The rest is cancelled, so an error no longer matters.
+      reader.cancel().catch(() => undefined)
+    },
   }
 }

@@ -1,5 +1,6 @@
 /** Bodies of requests and responses: inline when they are short, else replicated files. */
 
+import { Claim } from '../base/buffers.ts'
 import { FndError } from '../base/errors.ts'
 import type { ReplicatedBodies } from '../cluster/files/bodies.ts'
 import { free } from '../http/relay.ts'
@@ -10,6 +11,13 @@ export const noBytes = new Uint8Array()
 
 /** More than the log's own reserve, so that call results can still be recorded. */
 const freeBytesMin = 128 * 2 ** 20
+
+interface Upload {
+  /** Is charged for the chunks that wait for the disk. */
+  readonly appId: string
+  /** Throws `FndError` to refuse the file before it is replicated. */
+  readonly check: (file: FileRef) => void
+}
 
 export class Contents {
   readonly #files: ReplicatedBodies
@@ -38,23 +46,28 @@ export class Contents {
   async store(
     head: Uint8Array,
     body: Uint8Array | AsyncIterable<Uint8Array>,
-    check?: (file: FileRef) => void,
+    upload?: Upload,
   ): Promise<Content> {
     const isWhole = body instanceof Uint8Array
     if (isWhole && body.length <= Math.min(inlineBytesMax, this.#bytesMax)) return { head, body }
     const rest = this.#limitSize(isWhole ? [body] : body)
     const first: Uint8Array[] = []
-    for (let bytes = 0; bytes <= inlineBytesMax;) {
+    let bytes = 0
+    while (bytes <= inlineBytesMax) {
       const { done, value } = await rest.next()
       if (done === true) return { head, body: Buffer.concat(first) }
       first.push(value)
       bytes += value.length
     }
+    // The claim has no holder, because a chunk waits for the disk even if its upload is closed.
+    const claim = upload && new Claim(undefined, upload.appId)
+    claim?.resize(bytes)
     try {
       const chunks = concatChunks(first, rest)
-      const file = await this.#files.put(isWhole ? chunks : freeEach(chunks), check)
+      const file = await this.#files.put(isWhole ? chunks : freeEach(chunks, claim), upload?.check)
       return { head, body: noBytes, file }
     } finally {
+      claim?.resize(0)
       await rest.return()
     }
   }
@@ -76,15 +89,18 @@ export class Contents {
   }
 }
 
-async function* concatChunks(first: readonly Uint8Array[], rest: AsyncIterable<Uint8Array>) {
-  yield* first
+async function* concatChunks(first: Uint8Array[], rest: AsyncIterable<Uint8Array>) {
+  // A slow upload must not keep its start, which is no longer charged.
+  yield* first.splice(0)
   yield* rest
 }
 
 /** Thousands of uploads may wait for the disk, and must not keep what they have written. */
-async function* freeEach(chunks: AsyncIterable<Uint8Array>) {
+async function* freeEach(chunks: AsyncIterable<Uint8Array>, claim: Claim | undefined) {
   for await (const chunk of chunks) {
+    claim?.resize(Math.max(claim.bytes, chunk.length))
     yield chunk
+    claim?.resize(0)
     free(chunk)
   }
 }

@@ -176,7 +176,7 @@ export class Intake {
       const result = preview(call)
       if (!result.ok) throw this.#refusal(result, [call])
     }
-    return callOf(await contents.store(head, body, check))
+    return callOf(await contents.store(head, body, { appId: fn.appId, check }))
   }
 
   async #commitSingles(batch: readonly Pending[]): Promise<void> {

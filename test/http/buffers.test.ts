@@ -1,7 +1,11 @@
 /** What HTTP/1.1 and WebSockets hold for their clients draws on the budget of buffers. */
 import { afterEach, expect, test } from 'bun:test'
+import { randomBytes } from 'node:crypto'
 import { connect, type Socket } from 'node:net'
-import { buffers } from '../../src/base/buffers.ts'
+import { buffers, Claim } from '../../src/base/buffers.ts'
+import { Client } from '../../src/http/client/client.ts'
+import type { FnResponse } from '../../src/http/client/exchange.ts'
+import { readAheadBytes, readAheadOf, scarcePieceBytes } from '../../src/http/read-ahead.ts'
 import type { Handler } from '../../src/http/server/response.ts'
 import { Tunnel } from '../../src/http/websocket/tunnel.ts'
 import { limitBuffers } from '../buffers.ts'
@@ -60,14 +64,70 @@ test('uploads that wait beyond the budget get 503, and the others arrive whole',
 })
 
 test('readers that stall beyond the budget are closed', async () => {
-  using _ = limitBuffers(mib)
+  using _ = limitBuffers(200 * 1024)
   const responses = Array.from({ length: 4 }, endlessResponse)
   const unsent = [...responses]
   const post = await serveShop(() => (unsent.pop() ?? endlessResponse()).handle())
   for (const _ of responses) post(0)
   await until(() => responses.filter(({ seen }) => seen.isCancelled).length === 2)
-  await until(() => held() > 0)
+  await until(() => held() === 2 * 65_536, 'each of the others is charged for its one piece')
 })
+
+/** Returns a function that gets `body` from a server, over the client that calls instances. */
+function openSource(stack: DisposableStack, body: Buffer, isChunked: boolean) {
+  const respond = () =>
+    new Response(isChunked ? new Blob([body]).stream().pipeThrough(new TransformStream()) : body)
+  const server = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch: respond })
+  const target = { hostname: '127.0.0.1', port: server.port ?? 0 }
+  const client = new Client(target, { headBytesMax: 4096, bodyBytesMax: 0 })
+  stack.defer(() => void server.stop(true))
+  stack.defer(() => client.close())
+  return async () => {
+    const response = await new Promise<FnResponse>(onResponse => {
+      const sink = { onResponse, onExchangeFinished() {} }
+      client.exchange('GET / HTTP/1.1\r\nhost: x\r\n', { body: null, method: 'GET' }, sink)
+    })
+    const stream = response.body as ReadableStream<Uint8Array>
+    const readAhead = readAheadOf(stream)
+    const claim = new Claim(undefined, 'shop')
+    readAhead.chargeTo(claim)
+    stack.defer(() => claim.resize(0))
+    return { stream, readAhead, claim }
+  }
+}
+
+test('a slow download is charged for what its source has read ahead', async () => {
+  using stack = new DisposableStack()
+  const { readAhead, claim } = await openSource(stack, Buffer.alloc(8 * mib), false)()
+  readAhead.setSending(100)
+  await until(() => claim.bytes >= 100 + readAheadBytes)
+  readAhead.setSending(0)
+  expect(claim.bytes).toBe(0)
+})
+
+test.each([false, true])(
+  'while buffers are scarce, a download comes in small pieces; it is chunked: %p',
+  async isChunked => {
+    using stack = new DisposableStack()
+    stack.use(limitBuffers(mib))
+    const body = randomBytes(3 * mib)
+    const download = openSource(stack, body, isChunked)
+    // The second download uses the same connection.
+    for (const _ of [1, 2]) {
+      const { stream, readAhead } = await download()
+      const pieces: Uint8Array[] = []
+      for await (const piece of stream) {
+        readAhead.setSending(piece.length)
+        pieces.push(piece)
+        await nextTurn()
+        readAhead.setSending(0)
+      }
+      expect(Buffer.concat(pieces).equals(body)).toBe(true)
+      const small = pieces.filter(({ length }) => length <= scarcePieceBytes)
+      expect(Buffer.concat(small).length).toBeGreaterThan(body.length / 2)
+    }
+  },
+)
 
 test('a WebSocket whose function takes nothing is closed beyond the budget', async () => {
   using _ = limitBuffers(mib)

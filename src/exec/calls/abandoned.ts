@@ -6,6 +6,7 @@ import type { Exchange, Exchanger, ExchangeSink, FnResponse } from '../../http/c
 import { ExchangeError } from '../../http/client/exchange-error.ts'
 import { isEventStream } from '../../http/content.ts'
 import { headerOf } from '../../http/headers.ts'
+import { withReadAheadOf } from '../../http/read-ahead.ts'
 import { endQuery } from '../../http/runtime-protocol.ts'
 import type { TriggerRequest } from '../../http/trigger-request.ts'
 import { ticketHeader } from '../../runtime/tickets.ts'
@@ -51,7 +52,7 @@ export function readToEnd(body: ReadableStream<Uint8Array>): ReadableStream<Uint
       void discardRest(reader)
     },
   }
-  return new ReadableStream(source, { highWaterMark: 0 })
+  return withReadAheadOf(body, new ReadableStream(source, { highWaterMark: 0 }))
 }
 
 /** Reads a body completely, so that the connection and the instance stay usable. */

@@ -3,6 +3,7 @@ import { promisify } from 'node:util'
 import * as zlib from 'node:zlib'
 import { Lanes } from '../../base/serial.ts'
 import { acceptedCodings, type Coding } from '../../http/content.ts'
+import { withReadAheadOf } from '../../http/read-ahead.ts'
 import { free } from '../../http/relay.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
 import { cancel, type RawResponse } from '../../http/server/response.ts'
@@ -116,6 +117,6 @@ export class Compressor {
       }
       stop()
     }
-    return new ReadableStream({ pull, cancel: stop }, { highWaterMark: 0 })
+    return withReadAheadOf(body, new ReadableStream({ pull, cancel: stop }, { highWaterMark: 0 }))
   }
 }

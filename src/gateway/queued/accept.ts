@@ -2,15 +2,15 @@
 import { timingSafeEqual } from 'node:crypto'
 import { FndError } from '../../base/errors.ts'
 import { timeOfId } from '../../base/ids.ts'
-import { Lanes } from '../../base/serial.ts'
 import { bodyChunks, readText } from '../../http/read-body.ts'
-import type { HttpRequest } from '../../http/server/request.ts'
+import { expectCollecting, type HttpRequest } from '../../http/server/request.ts'
 import { type RawResponse, toWebResponse } from '../../http/server/response.ts'
 import { baseOf } from '../../http/url.ts'
 import { asyncSetting, policyOf } from '../../model/queue/retry-policy.ts'
 import { type Contents, noBytes } from '../../queue/contents.ts'
 import { credentialsIn, type Sender } from '../../queue/idempotency.ts'
 import type { Accepted, CallOptions, Intake } from '../../queue/intake.ts'
+import { inlineBytesMax } from '../../store/queue/entry.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { WireAccepted, WireBatch } from '../../wire/calls.ts'
 import type { JsonResponse } from '../../wire/route.ts'
@@ -38,8 +38,6 @@ export interface AcceptorDeps {
 
 /** 132 bits. */
 const macLength = 22
-/** Each streamed upload takes a file and some memory. An app's further ones wait unread. */
-const uploadsPerAppMax = 256
 const jsonType = 'application/json; charset=utf-8'
 const headerOf = (name: OptionName) => optionHeaders[name]
 
@@ -61,7 +59,6 @@ function senderOf(
 
 export class Acceptor {
   readonly #deps: AcceptorDeps
-  readonly #uploads = new Map<string, Lanes>()
 
   constructor(deps: AcceptorDeps) {
     this.#deps = deps
@@ -81,16 +78,16 @@ export class Acceptor {
     contents.checkFits(head.length ?? 0)
     const incoming = (await incomingBody(request, head, this.#deps)).body ?? new Uint8Array()
     const body = incoming instanceof Uint8Array ? incoming : bodyChunks({ body: incoming })
-    const submit = () =>
-      intake.submit({
-        fn: route.fn,
-        routeId: route.id,
-        lines: linesOf(plan),
-        body,
-        options,
-        sender: senderOf(plan, plan.caller ?? this.#deps.callerOf(request, route), options),
-      })
-    const accepted = await (body === incoming ? submit() : this.#lanesOf(route).run(submit))
+    // The start of a body is collected, because a short one is not stored as a file.
+    expectCollecting(request, inlineBytesMax)
+    const accepted = await intake.submit({
+      fn: route.fn,
+      routeId: route.id,
+      lines: linesOf(plan),
+      body,
+      options,
+      sender: senderOf(plan, plan.caller ?? this.#deps.callerOf(request, route), options),
+    })
     const { asyncStatus } = policyOf(route.fn.annotations)
     // A caller that asks for queuing expects 202, whatever the senders of webhooks need.
     const isOwnStatus =
@@ -129,10 +126,6 @@ export class Acceptor {
       status: 202,
       headers: { 'Content-Type': jsonType },
     }) as JsonResponse<WireBatch>
-  }
-
-  #lanesOf({ app }: FnRoute): Lanes {
-    return this.#uploads.getOrInsertComputed(app.id, () => new Lanes(uploadsPerAppMax))
   }
 
   async #refuseStatic(route: FnRoute): Promise<void> {

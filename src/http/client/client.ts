@@ -2,7 +2,7 @@
  * A raw HTTP/1.1 client over unix sockets, kept small because each call to a function goes through
  * it: one write for a request with a short body, one parse for a short response. Long bodies stream
  * both ways at once, with backpressure in both directions, and nothing is buffered beyond
- * `streamWindowBytes`.
+ * `readAheadBytes`.
  *
  * One exchange per connection at a time, no pipelining. A connection is used again only after both
  * bodies completed cleanly.

@@ -13,22 +13,12 @@ import {
   parseHead,
 } from '../wire.ts'
 import { writeNow, writeSoon } from '../write-batch.ts'
-import {
-  type ExchangeLimits,
-  type ExchangeSink,
-  type FnResponse,
-  type OutgoingBody,
-  streamWindowBytes,
-} from './exchange.ts'
+import type { ExchangeLimits, ExchangeSink, FnResponse, OutgoingBody } from './exchange.ts'
 import { ExchangeError, type ExchangeFailure } from './exchange-error.ts'
 import type { LastHead } from './last-head.ts'
 import { sliceBody } from './response-bytes.ts'
+import { ResponseFlow } from './response-flow.ts'
 
-/**
- * How long a full window counts as progress. Socket buffers hide megabytes, so a slow reader may
- * seem to have stopped for minutes.
- */
-const pausedMsMax = 300_000
 /** Chunks of a request below this are copied into one piece with their framing. */
 const smallChunkBytesMax = 16 * 1024
 const noBytes = new Uint8Array(0)
@@ -49,7 +39,7 @@ export class Connection {
   /** Set while an exchange is under way. */
   #sink: ExchangeSink | null = null
   #head: Buffer | null = null
-  #response: ReadableStreamDefaultController<Uint8Array> | null = null
+  #response: ResponseFlow | null = null
   /** A streamed response that has not been passed to the sink yet. */
   #held: FnResponse | null = null
   #status = 0
@@ -65,8 +55,6 @@ export class Connection {
   /** The connection is never used again after this. */
   #isUpgraded = false
   #isKeepAlive = false
-  /** Set while the socket is paused. */
-  #pausedMs: number | undefined
   #hasProgress = false
   /** A request that waits for the end of the turn. */
   #pendingHead = ''
@@ -312,27 +300,13 @@ export class Connection {
     this.#left = typeof framing === 'number' ? framing : 0
     this.#decoder = framing === 'chunked' ? new ChunkedDecoder() : null
     this.#isUntilClose = framing === 'until-close'
-    let own: unknown
-    const stream = new ReadableStream<Uint8Array>(
-      {
-        start: controller => {
-          own = controller
-          this.#response = controller
-        },
-        pull: () => this.#resume(),
-        cancel: () => {
-          // Once the response is complete, the connection may carry another call.
-          if (this.#response === own) this.abort('aborted')
-        },
-      },
-      new ByteLengthQueuingStrategy({ highWaterMark: streamWindowBytes }),
-    )
+    this.#response = new ResponseFlow(this, () => this.abort('aborted'))
     // Bytes that came with the head are parsed first: if they are invalid, there is no response.
     this.#held = {
       status,
       headers,
       length: typeof framing === 'number' ? framing : undefined,
-      body: stream,
+      body: this.#response.stream,
     }
     if (rest.length > 0) this.#bodyData(rest)
     this.#handOver(sink)
@@ -346,8 +320,7 @@ export class Connection {
   }
 
   #bodyData(chunk: Uint8Array): void {
-    const controller = this.#response
-    assert(controller !== null, 'body bytes belong to a streamed response')
+    assert(this.#response !== null, 'body bytes belong to a streamed response')
     if (this.#decoder !== null) {
       // The chunks are compacted in place, so that they are passed on as one that owns its memory.
       let bytes = 0
@@ -367,7 +340,6 @@ export class Connection {
       this.#left -= take
       if (this.#sink !== null && this.#left === 0) this.#endStream(take === chunk.length)
     }
-    if (this.#response !== null && (controller.desiredSize ?? 0) <= 0) this.#pause()
   }
 
   #enqueue(piece: Uint8Array): void {
@@ -379,9 +351,7 @@ export class Connection {
   }
 
   #endStream(isExact: boolean): void {
-    const controller = this.#response
-    this.#response = null
-    this.#decoder = null
+    const controller = this.#endResponse()
     try {
       this.#finish(isExact)
     } finally {
@@ -392,20 +362,15 @@ export class Connection {
   takeProgress(): boolean {
     const hasProgress = this.#hasProgress
     this.#hasProgress = false
-    const pausedMs = this.#pausedMs
-    return hasProgress || (pausedMs !== undefined && performance.now() - pausedMs < pausedMsMax)
+    return hasProgress || this.#response?.isWaitingForReader === true
   }
 
-  #pause(): void {
-    if (this.#pausedMs !== undefined || this.socket === null) return
-    this.#pausedMs = performance.now()
-    this.socket.pause()
-  }
-
-  #resume(): void {
-    if (this.#pausedMs === undefined || this.socket === null) return
-    this.#pausedMs = undefined
-    this.socket.resume()
+  #endResponse(): ReadableStreamDefaultController<Uint8Array> | undefined {
+    const response = this.#response
+    this.#response = null
+    this.#decoder = null
+    response?.detach()
+    return response?.controller
   }
 
   /** The response is complete. `isExact`: no byte followed it. */
@@ -421,7 +386,6 @@ export class Connection {
 
   #settleConnection(): void {
     if (!this.#isKeepAlive || this.#unsent !== null) return this.#close()
-    this.#resume()
     this.#client.keep(this)
   }
 
@@ -431,11 +395,9 @@ export class Connection {
       return this.#endStream(true)
     }
     const sink = this.#sink
-    const controller = this.#response
+    const controller = this.#endResponse()
     this.#sink = null
     this.#held = null
-    this.#response = null
-    this.#decoder = null
     this.#close()
     try {
       sink?.onExchangeFinished(this.#status, failure)

@@ -3,9 +3,6 @@
 import type { TriggerRequest } from '../trigger-request.ts'
 import type { ExchangeFailure } from './exchange-error.ts'
 
-/** Bytes of a streamed response buffered for a slow reader before the socket is paused. */
-export const streamWindowBytes = 256 * 1024
-
 export interface FnResponse {
   readonly status: number
   /** Name and value alternate, as sent. */

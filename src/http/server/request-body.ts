@@ -29,7 +29,9 @@ export class RequestBody {
   #unreadBytes = 0
   /** What the reader still has: its last piece, or all that it has collected. */
   #lentBytes = 0
-  #reader: 'none' | 'streams' | 'collects' = 'none'
+  /** The reader collects pieces until it has more than this. */
+  #collectedBytesMax = 0
+  #hasReader = false
   #appId = ''
   #claim: Claim | undefined
   #isReleased = false
@@ -86,6 +88,11 @@ export class RequestBody {
     this.#claim?.moveTo(appId)
   }
 
+  /** Keeps the stream's first pieces charged, for a reader that collects up to `bytesMax`. */
+  expectCollecting(bytesMax: number): void {
+    this.#collectedBytesMax = bytesMax
+  }
+
   /** Must be called when the request is over. */
   release(): void {
     this.#isReleased = true
@@ -128,10 +135,9 @@ export class RequestBody {
   async bytes(): Promise<Uint8Array> {
     const { whole } = this
     if (whole !== undefined) return whole
-    this.#reader = 'collects'
+    this.expectCollecting(Number.POSITIVE_INFINITY)
     const sink = new Bun.ArrayBufferSink()
     for (let piece = await this.#next(); piece; piece = await this.#next()) sink.write(piece)
-    this.#handOver()
     return new Uint8Array(sink.end())
   }
 
@@ -176,7 +182,7 @@ export class RequestBody {
   }
 
   #mayReadAhead(heldBytes: number): boolean {
-    return heldBytes <= windowBytes && this.#reader !== 'none' && this.#claim?.isTight !== true
+    return heldBytes <= windowBytes && this.#hasReader && this.#claim?.isTight !== true
   }
 
   #settle(state: 'complete' | 'dropped', resumes = true): void {
@@ -193,8 +199,9 @@ export class RequestBody {
   }
 
   async #next(): Promise<Uint8Array | undefined> {
-    if (this.#reader !== 'collects') {
-      this.#reader = 'streams'
+    this.#hasReader = true
+    if (this.#lentBytes > this.#collectedBytesMax) {
+      this.#collectedBytesMax = 0
       this.#lentBytes = 0
       this.#charge()
     }
@@ -208,6 +215,7 @@ export class RequestBody {
     }
     if (this.#state === 'dropped') throw new DOMException('The request was aborted', 'AbortError')
     const piece = this.#pieces.shift()
+    if (piece === undefined) this.#handOver()
     this.#unreadBytes -= piece?.length ?? 0
     this.#lentBytes += piece?.length ?? 0
     return piece

@@ -83,6 +83,10 @@ export class ServerRequest implements HttpRequest {
     this.#body?.chargeTo(callee.app.id)
   }
 
+  expectCollecting(bytesMax: number): void {
+    this.#body?.expectCollecting(bytesMax)
+  }
+
   /** Must be called when the request is over. With `discards`, its unread body is freed too. */
   release(discards = false): void {
     if (discards) this.#body?.discard()
@@ -167,6 +171,11 @@ export function noteCallee(request: HttpRequest, callee: Callee): void {
 /** Whether the request's app has no room for another upload. */
 export function lacksBuffers(request: HttpRequest): boolean {
   return buffers.isSpent(originalOf(request)?.appId ?? '')
+}
+
+/** Charges up to `bytesMax` to the request's app, which its reader collects from the stream. */
+export function expectCollecting(request: HttpRequest, bytesMax: number): void {
+  originalOf(request)?.expectCollecting(bytesMax)
 }
 
 /** Suspends the idle timeout of the request's connection, at most until its response is sent. */

@@ -1,8 +1,8 @@
 /** A response as the server sends it, and its conversion from and to the web's `Response`. */
-import { Claim, type Holder, unchargedBytes } from '../../base/buffers.ts'
-import { streamWindowBytes } from '../client/exchange.ts'
+import { Claim, type Holder } from '../../base/buffers.ts'
 import { isEventStream } from '../content.ts'
 import { isHopByHop } from '../headers.ts'
+import { readAheadOf } from '../read-ahead.ts'
 import { free } from '../relay.ts'
 import type { ServerRequest } from './request.ts'
 import { type RequestErrorKind, requestErrors } from './request-head.ts'
@@ -158,9 +158,10 @@ export async function pump(
 ): Promise<boolean> {
   const reader = body.getReader()
   const { signal, method } = request
-  const claim = new Claim(holder, request.appId)
+  const readAhead = readAheadOf(body)
+  if (!isCharged) readAhead.chargeTo(new Claim(holder, request.appId))
   const end = () => {
-    claim.resize(0)
+    readAhead.setSending(0)
     cancel(reader)
   }
   signal.addEventListener('abort', end)
@@ -175,13 +176,9 @@ export async function pump(
     bytes += value.length
     if (length !== undefined && bytes > length) break
     const sending = value.length > 0 ? send(value) : undefined
-    if (sending !== undefined && value.length > unchargedBytes && !isCharged && !signal.aborted) {
-      // While the client is slow, the stream's source fills its window too.
-      const aheadBytes = Math.min(streamWindowBytes, (length ?? Infinity) - bytes)
-      claim.resize(value.length + aheadBytes)
-    }
+    if (sending !== undefined && !signal.aborted) readAhead.setSending(value.length)
     await sending
-    claim.resize(0)
+    readAhead.setSending(0)
     if (ownsPieces === true && !signal.aborted) free(value)
   }
   cancel(reader)

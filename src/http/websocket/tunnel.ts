@@ -3,8 +3,8 @@
  * cleanly at any time. Backpressure applies in both directions.
  */
 import { Claim, type Holder, unchargedBytes } from '../../base/buffers.ts'
-import { streamWindowBytes } from '../client/exchange.ts'
 import { ExchangeError } from '../client/exchange-error.ts'
+import { type ReadAhead, readAheadOf } from '../read-ahead.ts'
 import { free, isExpected } from '../relay.ts'
 import { cancel } from '../server/response.ts'
 import type { Receiver, Transport } from '../server/transport.ts'
@@ -47,7 +47,7 @@ export class Tunnel implements Receiver, Holder {
   /** The size of the last piece. While others are queued, the function has not taken one such. */
   #forwardedBytes = 0
   /** What waits for a slow caller. */
-  #unsentBytes = 0
+  #readAhead: ReadAhead | undefined
   #sink: ReadableStreamDefaultController<Uint8Array> | undefined
   #incoming: ReadableStreamDefaultReader<Uint8Array> | undefined
   /** Set while the connection is open. */
@@ -83,6 +83,8 @@ export class Tunnel implements Receiver, Holder {
     this.#claim.moveTo(appId)
     const incoming = frames.getReader() as ReadableStreamDefaultReader<Uint8Array>
     this.#incoming = incoming
+    this.#readAhead = readAheadOf(frames)
+    this.#readAhead.chargeTo(new Claim(this, appId))
     this.#caller = caller
     this.#pinger = setInterval(() => this.#checkCaller(), checkEveryMs).unref()
     try {
@@ -92,12 +94,12 @@ export class Tunnel implements Receiver, Holder {
         this.#fromFunction.push(Buffer.from(buffer, byteOffset, length))
         while (!this.#deliver()) await new Promise(setImmediate)
         const drained = caller.drained()
-        // While the caller is slow, the function's connection fills its window too.
-        this.#charge(drained && length > unchargedBytes ? length + streamWindowBytes : 0)
+        this.#charge()
         free(read.value)
-        if (drained === undefined) continue
+        if (drained === undefined || this.#caller === undefined) continue
+        this.#readAhead.setSending(length)
         await drained
-        this.#charge(0)
+        this.#readAhead.setSending(0)
       }
       this.#close(closePayload(closeCodes.failed, 'the function closed the connection'))
     } catch (error) {
@@ -157,11 +159,10 @@ export class Tunnel implements Receiver, Holder {
     })
   }
 
-  #charge(unsentBytes = this.#unsentBytes): void {
-    this.#unsentBytes = unsentBytes
+  #charge(): void {
     const queuedBytes = windowBytes - (this.#sink?.desiredSize ?? windowBytes)
     const readBytes = this.#fromCaller.heldBytes + this.#fromFunction.heldBytes
-    const bytes = (queuedBytes && queuedBytes + this.#forwardedBytes) + readBytes + unsentBytes
+    const bytes = (queuedBytes && queuedBytes + this.#forwardedBytes) + readBytes
     this.#claim.resize(this.#caller === undefined || bytes <= unchargedBytes ? 0 : bytes)
   }
 
@@ -243,6 +244,7 @@ export class Tunnel implements Receiver, Holder {
     this.#toCaller(control(opcodes.close, forCaller))
     this.#caller = undefined
     this.#charge()
+    this.#readAhead?.setSending(0)
     clearInterval(this.#pinger)
     caller.end()
     if (caller.drained() !== undefined) setTimeout(() => caller.destroy(), flushWaitMs).unref()

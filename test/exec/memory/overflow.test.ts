@@ -1,5 +1,6 @@
 /** What a full node ends. It has 2 GiB, of which fnd and Docker use 300 MiB. */
 import { expect, test } from 'bun:test'
+import { BufferBudget, Claim } from '../../../src/base/buffers.ts'
 import { reserveMb, Service, SimulatedNode } from './simulated-node.ts'
 
 const stateful = { holdsState: true, stopTimeoutS: 30 }
@@ -149,4 +150,23 @@ test('a container that has outlived fnd is admitted on the host that it fills', 
   using _admission = node.memory.admitSurvivors('db', 1)
   await node.run(30)
   expect([node.ends, db.starts]).toEqual([[], 1])
+})
+
+test('buffers that fill the host are freed, and no service is ended for them', async () => {
+  const budget = new BufferBudget()
+  const node = new SimulatedNode(undefined, freeBytes => budget.fitInto(freeBytes))
+  await node.add('shop', 1400)
+  const claims = Array.from({ length: 18 }, () => {
+    const shed = () => {
+      claim.resize(0)
+      node.outsideMb -= 10
+    }
+    const claim = new Claim({ shed }, 'crowded', budget)
+    claim.resize(10 * 2 ** 20)
+    node.outsideMb += 10
+    return claim
+  })
+  await node.run(30)
+  expect(node.ends).toEqual([])
+  expect(claims.filter(({ bytes }) => bytes === 0).length).toBeWithin(3, 10)
 })

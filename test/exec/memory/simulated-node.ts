@@ -39,12 +39,13 @@ export class SimulatedNode {
   readonly #specs = new Map<string, FnSpec>()
   readonly #running = new Map<number, RunningInstance>()
 
-  constructor(totalMbMax = 2048 - reserveMb) {
+  constructor(totalMbMax = 2048 - reserveMb, fitBuffers?: (freeBytes: number) => boolean) {
     this.pool = new Pool({ ...limits, memoryMbMax: totalMbMax })
     this.memory = new NodeMemory({
       pool: this.pool,
       host: { reserveMb, usableMb: 2048 - reserveMb, availableMb: () => this.availableMb },
       totalMbMax,
+      fitBuffers,
       specs: this.#specs,
       instances: () => this.#running.values(),
       hurryStops() {},

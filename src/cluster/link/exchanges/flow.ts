@@ -2,6 +2,7 @@
  * Credit-based flow control for one body on a shared connection, so that neither a slow reader nor
  * a large body holds up the other exchanges.
  */
+import { ReadAhead, setReadAhead } from '../../../http/read-ahead.ts'
 import { free } from '../../../http/relay.ts'
 import { frameKinds } from '../frames.ts'
 import type { Link } from '../transport.ts'
@@ -114,6 +115,9 @@ export class Inflow {
   #credit: number
   #isReading: boolean
   #controller: ReadableStreamDefaultController<Uint8Array> | undefined
+  /** Unlike `#controller`, this stays set after the end of the body. */
+  #queue: ReadableStreamDefaultController<Uint8Array> | undefined
+  readonly #readAhead = new ReadAhead(() => this.#queuedBytes)
   readonly stream: ReadableStream<Uint8Array>
 
   /** `credit` is the sender's initial credit. `onCancel` is called when the reader cancels. */
@@ -125,6 +129,7 @@ export class Inflow {
     this.stream = new ReadableStream<Uint8Array>(
       {
         start: controller => {
+          this.#queue = controller
           this.#controller = controller
         },
         pull: () => this.#grant(),
@@ -135,6 +140,13 @@ export class Inflow {
       },
       new ByteLengthQueuingStrategy({ highWaterMark: windowBytes }),
     )
+    setReadAhead(this.stream, this.#readAhead)
+  }
+
+  get #queuedBytes(): number {
+    const room = this.#queue?.desiredSize ?? 0
+    // A stream that is closed and empty reports no room.
+    return room === 0 && this.#controller === undefined ? 0 : windowBytes - room
   }
 
   /** Grants credit, because the body is about to be read. */
@@ -145,9 +157,10 @@ export class Inflow {
   }
 
   #grant(): void {
-    const room = this.#controller?.desiredSize ?? 0
-    const more = room - this.#credit
-    if (!this.#isReading || more < windowBytes / 2) return
+    if (!this.#isReading || this.#controller === undefined) return
+    const bytesMax = this.#readAhead.isScarce ? chunkBytesMax : windowBytes
+    const more = bytesMax - this.#queuedBytes - this.#credit
+    if (more < bytesMax / 2) return
     this.#credit += more
     this.#link.writeSoon(numbersFrame(frameKinds.credit, this.#id, more))
   }
@@ -157,6 +170,7 @@ export class Inflow {
     this.#credit -= payload.length
     if (this.#credit < -chunkBytesMax) return false
     this.#controller?.enqueue(ownedChunk(payload))
+    this.#readAhead.charge()
     return true
   }
 
