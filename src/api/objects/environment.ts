@@ -27,7 +27,7 @@ export async function fetchBundles(
   { bundles }: Pick<EnvironmentDeps, 'bundles'>,
   inputs: readonly Pick<FnInput, 'image'>[],
 ): Promise<void> {
-  for (const { image = '' } of inputs) {
+  for (const image of new Set(inputs.map(one => one.image ?? ''))) {
     if (!image.startsWith(bundlePrefix)) continue
     // A function may name a bundle that is uploaded later.
     await bundles.ensure?.(image.slice(bundlePrefix.length)).catch(ignoreOperational)

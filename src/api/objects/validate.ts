@@ -125,7 +125,10 @@ function checkPrefix(key: string): void {
 }
 
 /** Most requests have only these, and the search for a similar name is slow. */
-const commonFields = new Set(['id', 'name', 'app_id', 'fn_id', 'image', 'config', 'annotations'])
+const commonFields = new Set([
+  ...['id', 'name', 'app_id', 'fn_id', 'image', 'config', 'annotations', 'type', 'source'],
+  ...['triggers', 'secrets', 'memory', 'timeout', 'idle_timeout', 'is_app', 'detect', 'try_node'],
+])
 
 /** Unknown fields are ignored, as in Fn, unless they are meant to protect something. */
 export function checkStrayFields(input: object, isKnown?: (field: string) => boolean): void {

@@ -11,7 +11,7 @@ import { publicBase, type WithAdminRequest } from '../admin.ts'
 import { type LockDeps, waitForOtherDeploy } from '../deploy/locks.ts'
 import { changeRedis, type RedisDeps } from '../functions/redis.ts'
 import { type VersionDeps, versionToWire } from '../functions/versions.ts'
-import { yieldIfLarge } from '../large-changes.ts'
+import { mapInSlices, yieldIfLarge } from '../large-changes.ts'
 import { serviceOf, takesRequests } from '../objects/deployed-hosts.ts'
 import { appToWire, fnToWire, triggerToWire } from '../objects/json.ts'
 import { markRequest, noteCompletion } from '../releases/marks.ts'
@@ -91,11 +91,12 @@ export async function commitProject(
     [...plan.fns, ...otherMembersOf(deps, plan)].map(({ id }) => id),
   )
   await yieldIfLarge(stored)
-  const functions = (error ? [] : stored).map(({ id, name, version }) => {
+  const givenByName = new Map(input.functions.map(one => [one.name, one]))
+  const functions = await mapInSlices(error ? [] : stored, ({ id, name, version }) => {
     const trial = trials.get(name)
     const fn = requireStored(deps, id)
     const triggerId = last?.mainTriggerIds.get(id) ?? plan.mainTriggerIds.get(id)
-    const { host, source } = input.functions.find(one => one.name === name) ?? {}
+    const { host, source } = givenByName.get(name) ?? {}
     const isAddressed = Boolean(triggerId ?? source ?? host?.length)
     const staysPrivate = visitorNotice(fn, {
       isAddressed,

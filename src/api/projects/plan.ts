@@ -147,8 +147,8 @@ export class Plan {
     if (!input.is_single) this.#checkAddresses()
     // A dry run has uploaded no files.
     if (volumes === undefined || input.dry_run) return
-    const isRemoved = ({ id }: Fn) => this.#removals.some(one => 'id' in one && one.id === id)
-    const staying = stored.filter(fn => !isRemoved(fn)).map(({ name }) => name)
+    const removedIds = new Set(this.#removals.map(one => 'id' in one && one.id))
+    const staying = stored.filter(({ id }) => !removedIds.has(id)).map(({ name }) => name)
     // A job gets its files when it runs, which a failure of this step would prevent.
     const present = this.fns.filter(fn => !runsOnce(fn))
     const others = [...this.fns.filter(runsOnce), ...volumes.others]

@@ -130,7 +130,7 @@ interface Draft {
 export async function draftPlan(deps: Deps, input: ProjectInput): Promise<Draft> {
   checkClient(input, deps.adminRequest.parts.request)
   await deps.readBarrier.linearize()
-  checkChangeCount(countNewFns(deps, input))
+  if (countNewFns(deps, input) > changedFnsMax) throw tooManyChanges()
   await fetchBundles(deps, input.functions)
   // An image with more memory than a function may have is taken for a service at once. Otherwise
   // the rules would refuse it before a trial start could detect its mode.
@@ -178,7 +178,8 @@ function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
   if (dependants.length === 0) return
   const page = { after: '', limit: 2 ** 31 - 1 }
   const stored = input.is_whole && input.prune ? [] : state.fns({ appId: app.id }, page)
-  const all = [...fns, ...stored.filter(({ id }) => !fns.some(fn => fn.id === id))]
+  const plannedIds = new Set(fns.map(({ id }) => id))
+  const all = [...fns, ...stored.filter(({ id }) => !plannedIds.has(id))]
   for (const fn of dependants) checkNoCycle(fn, all)
   if (input.is_single || input.is_partial) return
   // Only the request's own names count, because a stored one may be that of a removed service.
@@ -186,24 +187,25 @@ function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
     checkNames({ name, annotations: annotations ?? {} }, all)
 }
 
-/** Each new function is at least one change, which is known before any is planned. */
+/** Every node applies a deploy in one step, which must end before followers call an election. */
+const changedFnsMax = 2500
+
+/** The number of new functions is known before any is planned. */
 function countNewFns({ state }: Deps, { name, functions }: ProjectInput): number {
-  if (functions.length <= batchMax) return 0
+  if (functions.length <= changedFnsMax) return 0
   const [app] = state.apps({ name }, { after: '', limit: 1 })
   const stored = app && state.fns({ appId: app.id }, { after: '', limit: functions.length })
   return functions.length - (stored?.length ?? 0)
 }
 
-function checkChangeCount(count: number): void {
-  if (count > batchMax)
-    throw invalid(
-      'functions',
-      `a deploy can make at most ${batchMax} changes; deploy fewer functions at a time`,
-    )
+function tooManyChanges(): FndError {
+  const limits = `at most ${batchMax} changes, to at most ${changedFnsMax} functions`
+  return invalid('functions', `a deploy can make ${limits}; deploy fewer functions at a time`)
 }
 
 export function checkPlan(deps: Deps, draft: Plan): void {
-  checkChangeCount(draft.commands.length)
+  const changedFns = draft.changes.filter(({ kind }) => kind === 'function')
+  if (draft.commands.length > batchMax || changedFns.length > changedFnsMax) throw tooManyChanges()
   deps.adminRequest.check({ type: 'batch', commands: draft.commands })
   checkRequired(deps, draft)
 }

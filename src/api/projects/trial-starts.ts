@@ -33,8 +33,9 @@ export async function runTrialStarts(
 ): Promise<TriedProject> {
   const trials = new Map<string, ImageMode>()
   const functions: ProjectFn[] = []
+  const changedByName = new Map(plan.changedFns.map(fn => [fn.name, fn]))
   for (const given of plan.input.functions) {
-    const fn = plan.changedFns.find(({ name }) => name === given.name)
+    const fn = changedByName.get(given.name)
     if (!plan.input.check || fn === undefined || !(hasKnownMode(fn) || given.detect)) {
       functions.push(given)
       continue

@@ -44,9 +44,10 @@ export function planVolumes(
   input: ProjectInput,
   stored: readonly Fn[],
 ): PlannedVolumes {
+  const storedByName = new Map(stored.map(fn => [fn.name, fn]))
   const changed = allFunctionsOf(input)
     .map((wanted): ChangedService => {
-      const old = stored.find(({ name }) => name === wanted.name)
+      const old = storedByName.get(wanted.name)
       const { annotations = {} } = input.prune && old ? withRemovals(wanted, old) : wanted
       return {
         name: wanted.name,

@@ -117,7 +117,7 @@ function closed({ annotations }: Row): string {
     : '{}'
 }
 
-/** A query for a page ends with `LIMIT ?`, and so has the page's size as its last value. */
+/** A query for a page ends with `LIMIT ?` or `LIMIT +?`, so its last value is the page's size. */
 function pageSizeOf(sql: string, values: readonly unknown[]): number {
-  return sql.endsWith('LIMIT ?') ? Number(values.at(-1)) : Number.POSITIVE_INFINITY
+  return /LIMIT \+?\?$/.test(sql) ? Number(values.at(-1)) : Number.POSITIVE_INFINITY
 }

@@ -75,7 +75,8 @@ export function pageOf(
     values.push(page.after)
   }
   const where = conditions.length === 0 ? '' : `WHERE ${conditions.join(' AND ')}`
-  const sql = `SELECT * FROM ${table} ${where} ORDER BY ${order} LIMIT ?`
+  // With a bare `LIMIT ?`, SQLite would compile the statement again for each run.
+  const sql = `SELECT * FROM ${table} ${where} ORDER BY ${order} LIMIT +?`
   if (order !== 'name' || filters.name === undefined) return rows.all(sql, ...values, page.limit)
   // The name is unique. Unlike a list, `get` refuses a damaged row instead of leaving it out.
   const row = rows.get(sql, ...values, page.limit)

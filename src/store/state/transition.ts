@@ -62,12 +62,16 @@ export function transitionsOf(stored: Stored, command: Command): Transition[] {
     ([appId, own]) => {
       const steps = own.map(({ step }) => step)
       const before = readApp(stored, appId)
-      const after = steps.reduce((state, step) => appAfter(stored, state, step), before)
+      const copy = before && { ...before, fns: new Map(before.fns) }
+      const after = steps.reduce((state, step) => appAfter(stored, state, step), copy)
       const ids = new Set(own.flatMap(({ fnId }) => fnId || [...(before?.fns.keys() ?? [])]))
-      const fns = Array.from(ids, id => ({
+      const stepsByFn = new Map(Array.from(ids, id => [id, [] as Command[]]))
+      for (const { fnId, step } of own)
+        for (const id of fnId === '' ? ids : [fnId]) stepsByFn.get(id)?.push(step)
+      const fns = Array.from(stepsByFn, ([id, steps]) => ({
         before: before?.fns.get(id),
         after: after?.fns.get(id),
-        steps: own.filter(({ fnId }) => fnId === id || fnId === '').map(({ step }) => step),
+        steps,
       }))
       return { before, after, steps, fns, changesTriggers }
     },
@@ -110,16 +114,25 @@ export function readApp({ routes, state }: Stored, appId: string): AppState | un
   }
 }
 
-function appAfter(stored: Stored, old: AppState | undefined, step: Command): AppState | undefined {
+/** The steps change `fns` in place, because a copy for each of thousands would take seconds. */
+interface DraftState extends AppState {
+  readonly fns: Map<string, FnState>
+}
+
+function appAfter(
+  stored: Stored,
+  old: DraftState | undefined,
+  step: Command,
+): DraftState | undefined {
   if (step.type === 'app.create')
     return { app: step.app, fns: new Map(), hasRedis: () => false, secretsOf: () => new Map() }
   if (old === undefined || step.type === 'app.delete') return undefined
-  const fns = new Map(old.fns)
+  const { fns } = old
   switch (step.type) {
     case 'app.update': {
       const app = patchedApp(old.app, step.patch)
       for (const [id, one] of fns) fns.set(id, { ...one, app })
-      return { ...old, app, fns }
+      return { ...old, app }
     }
     case 'redis.enable':
     case 'redis.disable':
@@ -143,7 +156,7 @@ function appAfter(stored: Stored, old: AppState | undefined, step: Command): App
       if (one !== undefined) fns.set(step.id, { ...one, ...versionsAfter(stored, one, step) })
     }
   }
-  return { ...old, fns }
+  return old
 }
 
 type Versions = Pick<FnState, 'fn' | 'wanted' | 'canaries'>
