@@ -1,7 +1,7 @@
 /** Chooses the CAs that the client trusts. */
 
 import { CliError } from '../base/cli-error.ts'
-import { rootCertificates } from '../base/root-certificates.ts'
+import { trustSystemCas } from '../base/system-cas.ts'
 import type { ClientConfig } from '../config/config.ts'
 import type { LocalServers } from './machine.ts'
 
@@ -12,8 +12,9 @@ export async function tlsOptions(
 ): Promise<Bun.TLSOptions> {
   if (config.ca !== '') return { ca: config.ca }
   const local = servers?.trust(config, target)
-  if (local === undefined) return { ca: [...(await rootCertificates())] }
-  return { ca: local.ca, serverName: local.serverName }
+  if (local !== undefined) return { ca: local.ca, serverName: local.serverName }
+  await trustSystemCas()
+  return {}
 }
 
 /** Undefined when `cause` is not about TLS. */

@@ -2,6 +2,7 @@
 
 import { AssertionError, type ErrorCode, FndError } from '../base/errors.ts'
 import { reportFault, type Unit } from '../base/faults.ts'
+import { trustSystemCas } from '../base/system-cas.ts'
 import type { ActiveCall, CallRequest, FinishedCall } from '../exec/calls/active-call.ts'
 import type { CallEnd } from '../exec/calls/call-end.ts'
 import type { FnResponse } from '../http/client/exchange.ts'
@@ -299,6 +300,7 @@ export class Attempt implements CallRequest {
     const signal = AbortSignal.any([this.caller.signal, AbortSignal.timeout(deliveryTimeoutMs)])
     let response: Response
     try {
+      if (/^https:/i.test(url)) await trustSystemCas()
       response = await fetch(url, { method: 'POST', headers, body, signal, redirect: 'error' })
       await response.body?.cancel()
     } catch (cause) {

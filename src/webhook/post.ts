@@ -1,5 +1,6 @@
 /** Sends one message. */
 import { unescape as percentDecode } from 'node:querystring'
+import { trustSystemCas } from '../base/system-cas.ts'
 import type { Message } from './message.ts'
 
 const timeoutMs = 10_000
@@ -18,6 +19,7 @@ export async function post(
       const login = Buffer.from(percentDecode(`${username}:${password}`))
       headers.set('authorization', `Basic ${login.toBase64()}`)
     }
+    if (origin.startsWith('https:')) await trustSystemCas()
     const response = await fetch(origin + pathname + search, {
       method: 'POST',
       headers,

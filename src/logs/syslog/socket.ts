@@ -2,7 +2,7 @@
  * One interface over the syslog transports: TCP, TLS, unix streams, UDP, unix datagrams. Nothing
  * here buffers: bytes that the kernel does not take stay with the caller.
  */
-import { rootCertificates } from '../../base/root-certificates.ts'
+import { trustSystemCas } from '../../base/system-cas.ts'
 import type { SyslogTarget } from '../../model/logs/syslog-url.ts'
 import { UnixDatagrams } from './unix-datagrams.ts'
 
@@ -62,8 +62,9 @@ async function openTls(
   events: SyslogSocketEvents,
   options: SyslogSocketOptions,
 ): Promise<SyslogSocket> {
-  const ca = [...(options.caCertificates ?? (await rootCertificates()))]
-  const tls = { ca, rejectUnauthorized: true, serverName: target.host }
+  await trustSystemCas()
+  const ca = options.caCertificates && { ca: [...options.caCertificates] }
+  const tls = { ...ca, rejectUnauthorized: true, serverName: target.host }
   const address = { hostname: target.host, port: target.port, tls }
   return new Stream(events, true).open(address, options)
 }

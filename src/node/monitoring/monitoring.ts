@@ -1,6 +1,7 @@
 /** Opens the history and tracing, and offers the hooks through which both observe calls. */
 
 import { FndError } from '../../base/errors.ts'
+import { trustSystemCas } from '../../base/system-cas.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import type { CallObserver } from '../../exec/observers.ts'
 import { Exceptions } from '../../logs/exceptions/exceptions.ts'
@@ -52,6 +53,7 @@ export async function openMonitoring(deps: HistoryNodeDeps): Promise<Monitoring>
 
 async function openTracing({ config, log, cluster }: HistoryNodeDeps) {
   if (config.tracing === undefined) return undefined
+  if (config.tracing.url.startsWith('https:')) await trustSystemCas()
   const { Tracing } = await import('../../tracing/tracing.ts')
   const { identity, routes } = cluster.store
   return new Tracing({

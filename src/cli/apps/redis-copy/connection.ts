@@ -17,7 +17,7 @@ export interface RedisUrl {
 }
 
 export interface Trust {
-  readonly ca: string[]
+  readonly ca?: string[]
   readonly rejectUnauthorized: boolean
 }
 

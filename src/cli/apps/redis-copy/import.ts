@@ -2,7 +2,7 @@
 
 import { CliError } from '../../../base/cli-error.ts'
 import { countOf } from '../../../base/format.ts'
-import { rootCertificates } from '../../../base/root-certificates.ts'
+import { trustSystemCas } from '../../../base/system-cas.ts'
 import { databaseCount } from '../../../redis/databases.ts'
 import { keyCountsIn } from '../../../redis/info.ts'
 import type { Bytes } from '../../../store/redis/codec.ts'
@@ -40,8 +40,8 @@ async function trustOf(hasTls: boolean, { sourceCa, sourceInsecure }: ImportFlag
     throw new CliError('usage', '--source-ca and --source-insecure need a rediss:// URL')
   }
   const rejectUnauthorized = !sourceInsecure
-  if (sourceCa === undefined)
-    return { ca: hasTls ? [...(await rootCertificates())] : [], rejectUnauthorized }
+  if (hasTls) await trustSystemCas()
+  if (sourceCa === undefined) return { rejectUnauthorized }
   const pem = await Bun.file(sourceCa)
     .text()
     .catch(() => '')
