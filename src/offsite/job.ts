@@ -3,6 +3,7 @@ import type { BackupCollector } from '../backup/backup.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { OffsiteReport } from '../model/offsite.ts'
 import type { SecretBox } from '../store/secrets.ts'
+import type { Expectations, Inventory } from './bucket/survey.ts'
 import type { BucketThread } from './thread-client.ts'
 
 export interface OffsiteCluster extends ClusterParts {
@@ -15,6 +16,8 @@ export interface JobContext {
   readonly thread: BucketThread
   /** As it was when the job began. */
   readonly report: OffsiteReport
+  /** Reads only the points that no earlier job has read. */
+  readonly survey: (expected: Expectations) => Promise<Inventory>
   readonly showProgress: (step: string, doneBytes?: number, totalBytes?: number) => void
   /** Rejects unless this node is still the leader, and the settings are the same. */
   readonly confirm: () => Promise<void>

@@ -42,7 +42,7 @@ async function surveyAndPrune(context: JobContext, written?: string) {
   const { cluster, thread, report, showProgress } = context
   showProgress('pruning')
   const points = [...report.points.map(({ name }) => name), ...(written ? [written] : [])]
-  const inventory = await thread.call('survey', { points, damaged: report.damaged })
+  const inventory = await context.survey({ points, damaged: report.damaged })
   if (written && !inventory.points.some(({ name, isDamaged }) => name === written && !isDamaged))
     throw new FndError('offsite-failed', { message: `the store has not kept ${written}` })
   // After a kill, a point that the report still has would be taken for one that the store has lost.

@@ -56,6 +56,8 @@ export class OffsiteRunner {
   #failures = 0
   #ownerDueMs: number
   #shareAllowedMs = -Infinity
+  /** What the last survey has read, and under which settings. */
+  #known: { readonly setMs: number; readonly points: string } | undefined
 
   constructor(cluster: OffsiteCluster, hold: QueueHold, log: Logger, isStopping: () => boolean) {
     this.#hold = hold
@@ -230,6 +232,13 @@ export class OffsiteRunner {
       cluster: this.#cluster,
       thread,
       report: row.report,
+      survey: async expected => {
+        const { setMs } = row.settings
+        const known = this.#known?.setMs === setMs ? this.#known.points : undefined
+        const inventory = await thread.call('survey', expected, known)
+        this.#known = { setMs, points: await thread.call('knownPoints') }
+        return inventory
+      },
       showProgress: (step, doneBytes = 0, totalBytes = 0) => {
         this.progress = { step, done_bytes: doneBytes, total_bytes: totalBytes }
       },

@@ -29,7 +29,9 @@ export function afterShare({ to }: Share, nowMs: number): VerifiedShare {
   return { atMs: Math.floor(nowMs), position: to % 1 }
 }
 
-export function isInShare({ from, to }: Share, objectName: string): boolean {
-  const position = Number.parseInt(parseObject(objectName)?.id.slice(0, 8) ?? '', 16) / 2 ** 32
+/** A point has no id, so a hash of its name gives its position. */
+export function isInShare({ from, to }: Share, name: string): boolean {
+  const id = parseObject(name)?.id.slice(0, 8)
+  const position = (id === undefined ? Bun.hash.crc32(name) : Number.parseInt(id, 16)) / 2 ** 32
   return (position >= from && position < to) || position + 1 < to
 }

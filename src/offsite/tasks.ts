@@ -64,10 +64,16 @@ export class BucketTasks {
     return releasePoints(this.#repository, clusterId)
   }
 
-  async survey(expected: Expectations): Promise<Inventory> {
+  /** `known` is the result of `knownPoints` after an earlier survey. */
+  async survey(expected: Expectations, known = '[]'): Promise<Inventory> {
     const damaged = expected.damaged.filter(name => !this.#opened?.uploaded.has(name))
-    this.#survey = await surveyBucket(this.#repository, { ...expected, damaged })
+    this.#survey = await surveyBucket(this.#repository, { ...expected, damaged }, JSON.parse(known))
     return this.#survey.inventory
+  }
+
+  /** A text passes between threads much faster than many small objects. */
+  knownPoints(): string {
+    return JSON.stringify(this.#survey?.known ?? [])
   }
 
   async prune(clusterId: string): Promise<number> {

@@ -16,7 +16,11 @@ export async function verifyBucket(
   const points = isOwner ? report.points.map(({ name }) => name) : []
   const isChosen = (name: string) => share === undefined || isInShare(share, name)
   const damaged = report.damaged.filter(name => !isChosen(name))
-  let inventory = await thread.call('survey', { points, damaged })
+  // The newest point is the one that a restore would use.
+  const rereads = report.points
+    .map(({ name }) => name)
+    .filter((name, at, all) => isChosen(name) || at === all.length - 1)
+  let inventory = await context.survey({ points, damaged, rereads })
   const objects = (await thread.call('usedObjects')).filter(([name]) => isChosen(name))
   const totalBytes = objects.reduce((sum, [, bytes]) => sum + bytes, 0)
   let doneBytes = 0
@@ -28,7 +32,7 @@ export async function verifyBucket(
     for (const bytes of step.values()) doneBytes += bytes
   }
   if (found.length > 0)
-    inventory = await thread.call('survey', { points, damaged: [...damaged, ...found] })
+    inventory = await context.survey({ points, damaged: [...damaged, ...found] })
   const owner = await thread.call('findUnreadableOwner')
   const isWhole = (point: OffsiteReport['points'][number]) => !point.incompleteApps
   const intact = inventory.points.findLast(point => isWhole(point) && !point.isDamaged)

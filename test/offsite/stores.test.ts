@@ -57,6 +57,26 @@ test.each(['PUT', 'DELETE'])('a missing right to %s is neither', async method =>
   await expect(probing).rejects.toThrow('check the credentials')
 })
 
+test('a cap on downloads is named as such', async () => {
+  const message = 'Cannot download file, download bandwidth or transaction (Class B) cap exceeded.'
+  const probing = probe(refusing('GET', 403, 'AccessDenied', message))
+  await expect(probing).rejects.toThrow('the daily cap on downloads or requests is reached')
+})
+
+test('denied access means that an object is missing only if the list lacks it', async () => {
+  const denied = () => new Response('<Code>AccessDenied</Code>', { status: 403 })
+  const list = '<ListBucketResult><Contents><Key>present</Key></Contents></ListBucketResult>'
+  await using server = Bun.serve({
+    hostname: '127.0.0.1',
+    port: 0,
+    fetch: ({ url }) => (url.includes('list-type') ? new Response(list) : denied()),
+  })
+  const login = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'secret' }
+  const bucket = new S3Bucket(bucketFrom(login, 's3://b', server.url.origin))
+  expect(await bucket.get('absent')).toBeUndefined()
+  await expect(bucket.get('present')).rejects.toThrow('check the credentials')
+})
+
 const marker = (version: string) => (request: Request) => {
   const headers = { 'x-amz-delete-marker': 'true', 'x-amz-version-id': version }
   return request.method === 'DELETE' && new Response(null, { status: 204, headers })

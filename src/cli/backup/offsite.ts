@@ -29,8 +29,8 @@ interface EnableFlags {
 const damagedShownMax = 20
 const versionsNote =
   'note: the bucket keeps versions, so pruning frees no space unless they expire. Give it a ' +
-  'lifecycle rule that deletes noncurrent versions after some days (NoncurrentVersionExpiration; ' +
-  'at Backblaze B2, "keep prior versions for"). Never let current versions expire.'
+  'lifecycle rule that deletes noncurrent versions after some days, and then their delete ' +
+  'markers (NoncurrentVersionExpiration and ExpiredObjectDeleteMarker; at Backblaze B2, "keep prior versions for"). Never let current versions expire.'
 
 export function addOffsite(program: CliCommand): void {
   const offsite = program

@@ -1,7 +1,7 @@
 /** The requests to an S3-compatible store, with their timeouts and retries. */
 
 import { FndError } from '../../base/errors.ts'
-import { rootCertificates } from '../../base/root-certificates.ts'
+import { trustSystemCas } from '../../base/system-cas.ts'
 import { backoffMs } from '../../base/time/backoff.ts'
 import type { BucketAddress, BucketCredentials } from '../../model/offsite.ts'
 import { type BucketLocation, locateBucket } from './address.ts'
@@ -27,6 +27,9 @@ export class LockedError extends FndError {
   }
 }
 
+/** The credentials are valid, but lack a permission. */
+class DeniedError extends FndError {}
+
 /** Resolves with false if the bucket's lock has refused the change. */
 export async function unlessLocked(change: Promise<void>): Promise<boolean> {
   try {
@@ -46,7 +49,7 @@ interface StoreResponse {
 
 interface Failure {
   readonly reason: string
-  readonly kind: 'lasting' | 'locked' | 'passing' | 'timeout'
+  readonly kind: 'lasting' | 'denied' | 'locked' | 'passing' | 'timeout'
 }
 
 const attemptsMax = 8
@@ -57,7 +60,8 @@ const silenceMsMax = 10_000
 const uploadBytesPerMs = 100
 const skewMsMax = 60_000
 const responseBytesMax = 256 * 2 ** 20
-const fullPattern = /quota|(\b|storage|bucket|disk)full\b|cap exceeded|no space|storage limit/i
+const fullPattern = /quota|(\b|storage|bucket|disk)full\b|storage cap|no space|storage limit/i
+const cappedPattern = /cap exceeded/i
 const lockedPattern = /object.{0,12}lock|bucket.?lock|retention|\bWORM\b|immutab|legal.?hold/i
 
 export class S3Bucket implements Bucket {
@@ -78,8 +82,14 @@ export class S3Bucket implements Bucket {
 
   async get(name: string): Promise<Uint8Array | undefined> {
     const request = { method: 'GET', url: this.#urlOf(name) }
-    const { status, body } = await this.#send(`read ${name}`, request, isDoneOrAbsent)
-    return status === 404 ? undefined : body
+    try {
+      const { status, body } = await this.#send(`read ${name}`, request, isDoneOrAbsent)
+      return status === 404 ? undefined : body
+    } catch (cause) {
+      // To a key that may list only its prefix, Ceph denies access to an object that is missing.
+      if (cause instanceof DeniedError && !(await this.list(name)).has(name)) return undefined
+      throw cause
+    }
   }
 
   async put(name: string, body: Uint8Array): Promise<void> {
@@ -140,8 +150,11 @@ export class S3Bucket implements Bucket {
       if ('status' in result && accepts(result)) return result
       const { kind, reason } = 'status' in result ? failureOf(result, request) : result
       if (kind === 'locked') throw new LockedError(this.#error(action, reason).message)
+      const hasNewTime = skewMs !== this.#skewMs
+      if (kind === 'denied' && !hasNewTime)
+        throw new DeniedError('offsite-failed', { message: this.#error(action, reason).message })
       if (kind === 'timeout') timeouts += 1
-      const mayPass = kind !== 'lasting' || skewMs !== this.#skewMs
+      const mayPass = kind !== 'lasting' || hasNewTime
       if (!mayPass || attempt === attemptsMax || timeouts === timeoutsMax) {
         throw this.#error(action, reason)
       }
@@ -156,13 +169,13 @@ export class S3Bucket implements Bucket {
     const timeout = new AbortController()
     const timer = setTimeout(() => timeout.abort(), timeoutMs)
     try {
+      if (url.protocol === 'https:') await trustSystemCas()
       const response = await fetch(url, {
         method,
         body,
         headers: signedHeaders(request, this.#target, Date.now() + this.#skewMs),
         redirect: 'manual',
         signal: AbortSignal.any([this.#signal, timeout.signal]),
-        ...(url.protocol === 'https:' && { tls: { ca: [...(await rootCertificates())] } }),
       })
       const { status, headers } = response
       if (status === 400 || status === 403) this.#adoptTime(headers)
@@ -229,10 +242,18 @@ function failureOf(response: StoreResponse, { method }: UnsignedRequest): Failur
   const words = `${code} ${textIn(String(body), 'Message')}`
   if (method === 'PUT' && (status === 507 || (status !== 429 && fullPattern.test(words))))
     return { kind: 'lasting', reason: `${reason}; the bucket is full, so raise its limit` }
+  if (cappedPattern.test(words)) {
+    const advice = "raise the account's cap, or wait until the store resets it"
+    return {
+      kind: 'lasting',
+      reason: `${reason}; the daily cap on downloads or requests is reached, so ${advice}`,
+    }
+  }
   if (mayPass) return { kind: 'passing', reason }
   if (method !== 'GET' && lockedPattern.test(words))
     return { kind: 'locked', reason: `${reason}; the object is locked` }
-  return { kind: 'lasting', reason: `${reason}; ${adviceFor(status, code, region)}` }
+  const kind = code === 'AccessDenied' ? 'denied' : 'lasting'
+  return { kind, reason: `${reason}; ${adviceFor(status, code, region)}` }
 }
 
 function adviceFor(status: number, code: string, region: string | undefined): string {

@@ -1,13 +1,19 @@
 /** Compares the kept points with the objects in the bucket, and finds what they do not need. */
 import type { OffsiteReport, PointSummary } from '../../model/offsite.ts'
 import {
+  type KnownPoint,
+  KnownPointsReader,
+  KnownPointsWriter,
+  type PointContents,
+} from './known-points.ts'
+import {
   manualFolder,
   type PointName,
   parseManualMarks,
   parseObject,
   parsePoints,
 } from './names.ts'
-import { mapAhead, objectsOf, type Point, type Repository } from './repository.ts'
+import { mapAhead, objectsOf, type Repository, type Unreadable } from './repository.ts'
 import { type MarkedPoint, objectsToDelete, pointsToKeep } from './retention.ts'
 
 export type Inventory = Pick<OffsiteReport, 'points' | 'damaged' | 'storedBytes'>
@@ -16,6 +22,8 @@ export interface Survey {
   readonly inventory: Inventory
   /** The sizes of the objects that kept points use, by name. */
   readonly used: ReadonlyMap<string, number>
+  /** For the next survey. */
+  readonly known: readonly KnownPoint[]
   /** Oldest first. */
   readonly expiredPoints: readonly PointName[]
   /** The numbers of the manual marks whose points are expired or gone. */
@@ -28,6 +36,8 @@ export interface Expectations {
   readonly points: readonly string[]
   /** A list does not show that these objects have changed. */
   readonly damaged: readonly string[]
+  /** These points are read even if an earlier survey knows them. */
+  readonly rereads?: readonly string[]
 }
 
 const nothingToPrune = { expiredPoints: [], expiredMarks: [], unusedObjects: [] }
@@ -37,8 +47,10 @@ const appsNamedMax = 10
 export async function surveyBucket(
   repository: Repository,
   expected: Expectations,
+  earlier: readonly KnownPoint[] = [],
 ): Promise<Survey> {
-  const listed = await repository.listPoints()
+  const pointSizes = await repository.bucket.list('points/')
+  const listed = parsePoints(pointSizes.keys())
   const stored = await repository.bucket.list('objects/')
   const marks = parseManualMarks((await repository.bucket.list(manualFolder)).keys())
   const claim = await repository.readOwner()
@@ -51,17 +63,21 @@ export async function surveyBucket(
   }))
   const kept = pointsToKeep(all)
   for (const name of expected.damaged) if (stored.has(name)) stored.set(name, 0)
-  const { inventory, used } = await takeInventory(repository, kept, stored)
+  const reader = new KnownPointsReader(earlier)
+  const contentsOf = async (name: string) =>
+    (expected.rereads?.includes(name) ? undefined : reader.find(name, pointSizes.get(name))) ??
+    readContents(repository, name)
+  const found = await takeInventory(kept, contentsOf, new Map([...stored, ...pointSizes]))
+  const { inventory, used } = found
 
   const newest = kept.at(-1)
   const isNewestIntact = inventory.points.some(one => one.name === newest?.name && !one.isDamaged)
-  if (newest === undefined || !isNewestIntact) return { inventory, used, ...nothingToPrune }
+  if (newest === undefined || !isNewestIntact) return { ...found, ...nothingToPrune }
   const isKept = (point: PointName) => kept.some(({ name }) => name === point.name)
   // Nobody knows what an unreadable point needs, and it may become readable again.
   const isUseKnown = inventory.points.length === kept.length
   return {
-    inventory,
-    used,
+    ...found,
     expiredPoints: listed.filter(point => !isKept(point)),
     expiredMarks: marks.filter(
       mark => mark < newest.number && !kept.some(({ number }) => number === mark),
@@ -70,23 +86,39 @@ export async function surveyBucket(
   }
 }
 
-async function takeInventory(
+async function readContents(
   repository: Repository,
+  name: string,
+): Promise<PointContents | Unreadable> {
+  const point = await repository.readPoint(name)
+  if (typeof point === 'string') return point
+  return {
+    bytes: point.head.files.reduce((sum, file) => sum + file.bytes, 0),
+    incompleteApps: Object.keys(point.head.gapsByApp ?? {}).slice(0, appsNamedMax),
+    objects: objectsOf(point),
+  }
+}
+
+/** `stored` has the listed sizes of the objects and the points. */
+async function takeInventory(
   kept: readonly MarkedPoint[],
+  contentsOf: (name: string) => Promise<PointContents | Unreadable>,
   stored: ReadonlyMap<string, number>,
-): Promise<Pick<Survey, 'inventory' | 'used'>> {
+): Promise<Pick<Survey, 'inventory' | 'used' | 'known'>> {
   const used = new Map<string, number>()
   const damaged = new Set<string>()
   const points: PointSummary[] = []
-  const reads = mapAhead(kept, async one => [one, await repository.readPoint(one.name)] as const)
+  const known = new KnownPointsWriter()
+  const reads = mapAhead(kept, async one => [one, await contentsOf(one.name)] as const)
   for await (const [marked, point] of reads) {
     if (typeof point === 'string') {
       damaged.add(marked.name)
       continue
     }
+    known.add(marked.name, stored.get(marked.name), point)
     let addedBytes = 0
     let isDamaged = false
-    for (const { name, bytes } of objectsOf(point)) {
+    for (const { name, bytes } of point.objects) {
       if (!used.has(name) && parseObject(name)?.number === marked.number) addedBytes += bytes
       used.set(name, bytes)
       if (stored.get(name) === bytes) continue
@@ -96,16 +128,15 @@ async function takeInventory(
     points.push({ ...summaryOf(marked, point), addedBytes, isDamaged })
   }
   const storedBytes = used.values().reduce((sum, bytes) => sum + bytes, 0)
-  return { inventory: { points, damaged: [...damaged], storedBytes }, used }
+  return { inventory: { points, damaged: [...damaged], storedBytes }, used, known: known.points }
 }
 
-function summaryOf(marked: MarkedPoint, { head }: Point) {
+function summaryOf(marked: MarkedPoint, { bytes, incompleteApps }: PointContents) {
   const { name, createdMs, isComplete, isManual, isProtected } = marked
-  const incompleteApps = Object.keys(head.gapsByApp ?? {}).slice(0, appsNamedMax)
   return {
     name,
     createdMs,
-    bytes: head.files.reduce((sum, file) => sum + file.bytes, 0),
+    bytes,
     ...(isManual && { isManual }),
     ...(isProtected && { isProtected }),
     ...(!isComplete && { incompleteApps }),
