@@ -3,7 +3,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { Agent } from 'node:https'
 import acme from 'acme-client'
 import { assert } from '../base/errors.ts'
-import { rootCertificates } from '../base/root-certificates.ts'
+import { trustSystemCas } from '../base/system-cas.ts'
 import type { AcmeConfig } from '../config/tls.ts'
 import { RetryLater, retryAfterMs } from './acme-plan.ts'
 
@@ -14,7 +14,16 @@ export interface AcmeHttp {
   readonly retries: Map<string | undefined, number>
 }
 
-/** A longer wait aborts the order, and becomes the time of the next one. */
+/** The CA has failed or is slow, and has not said when to come back. */
+export class CaUnavailable extends Error {}
+
+/** Whether the same request may succeed later. A refusal by the CA is final. */
+export function mayPass(cause: unknown): boolean {
+  const isNetworkError = Object(cause).isAxiosError === true
+  return cause instanceof RetryLater || cause instanceof CaUnavailable || isNetworkError
+}
+
+/** A longer wait ends the attempt, and becomes the time of the next one. */
 export const waitMsMax = 15_000
 const retriesMax = 3
 
@@ -26,7 +35,8 @@ export async function withHttp<T>(
   { ca }: AcmeConfig,
   run: (http: AcmeHttp) => Promise<T>,
 ): Promise<T> {
-  configure(ca === '' ? [...(await rootCertificates())] : ca)
+  await trustSystemCas()
+  configure(ca || undefined)
   const http: AcmeHttp = { retryAfterMs: undefined, retries: new Map() }
   return operations.run(http, run, http)
 }
@@ -35,7 +45,7 @@ export async function withHttp<T>(
  * Replaces the library's retries: they sleep for as long as a rate limit demands, and they lose the
  * cause of a network error.
  */
-function configure(ca: string | string[]): void {
+function configure(ca: string | undefined): void {
   const { axios } = acme
   axios.interceptors.request.clear()
   axios.interceptors.response.clear()
@@ -62,6 +72,8 @@ function configure(ca: string | string[]): void {
       return axios.request(config)
     }
     const reason = data?.detail ?? `the certificate authority responded with ${status}`
-    throw requestedMs === undefined ? new Error(reason) : new RetryLater(reason, requestedMs)
+    throw requestedMs === undefined
+      ? new CaUnavailable(reason)
+      : new RetryLater(reason, requestedMs)
   })
 }

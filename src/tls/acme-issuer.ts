@@ -14,6 +14,7 @@ import type { SecretBox } from '../store/secrets.ts'
 import type { Command } from '../store/state/commands.ts'
 import type { CertificatePatch } from '../store/state/kinds/certificates.ts'
 import type { State } from '../store/state/state.ts'
+import type { Finalization } from './acme-order.ts'
 import {
   dueNames,
   RetryLater,
@@ -46,13 +47,15 @@ const faultPauseMs = 900_000
 const infoRetryMs = 3_600_000
 /** An order mostly waits for the CA, so many may be open. CAs limit the requests per second. */
 const ordersMax = 100
-const ordersPerCheck = 3
+/** An order fetches eight nonces, and Let's Encrypt allows twenty a second. */
+const ordersPerCheck = 2
 
 export class AcmeIssuer {
   readonly #deps: AcmeIssuerDeps
   /** When to poll the renewal information of each certificate next. */
   readonly #infoDueMs = new WeakMap<Certificate, number>()
   readonly #renewedMs = new Map<string, number>()
+  readonly #finalizations = new Map<string, Finalization>()
   readonly #ordering = new Set<string>()
   readonly #retries = new Retries()
   readonly #dns = new DnsWatch(
@@ -145,7 +148,13 @@ export class AcmeIssuer {
         await this.#dns.remember(name, performance.now())
         return this.#set(name, { challenge })
       }
-      const issued = await order(config, { client, name, replaces, publish })
+      const issued = await order(config, {
+        client,
+        name,
+        replaces,
+        publish,
+        finalizations: this.#finalizations,
+      })
       if (replaces !== undefined) this.#renewedMs.set(name, Date.now())
       this.#forgetFailures(name)
       log.info(`obtained a certificate for ${name}`)
@@ -238,6 +247,7 @@ export class AcmeIssuer {
   }
 
   #forgetFailures(name: string): void {
+    this.#finalizations.delete(name)
     this.#retries.forget(name)
     this.#dns.forget(name)
   }

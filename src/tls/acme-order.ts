@@ -2,17 +2,25 @@
 import acme, { type Client, type Order } from 'acme-client'
 import { backoffMs } from '../base/time/backoff.ts'
 import type { AcmeConfig } from '../config/tls.ts'
-import { type AcmeHttp, waitMsMax, withHttp } from './acme-http.ts'
+import { type AcmeHttp, CaUnavailable, mayPass, waitMsMax, withHttp } from './acme-http.ts'
 import { RetryLater } from './acme-plan.ts'
 import { certificateId, renewalInfoUrl } from './acme-renewal-info.ts'
 import { validationFailed } from './acme-retries.ts'
 import { type Certificate, parseCertificate } from './certificate.ts'
+
+/** An order whose certificate may have been issued, and then counts against the CA's limits. */
+export interface Finalization {
+  readonly created: Order
+  readonly key: string
+}
 
 export interface OrderRequest {
   readonly client: Client
   readonly name: string
   /** The chain that this order renews. */
   readonly replaces: string | undefined
+  /** By name. An attempt that fails for a passing reason leaves its order here for the next. */
+  readonly finalizations: Map<string, Finalization>
   /** Resolves once every node can respond to the challenge. */
   readonly publish: (challenge: string) => Promise<void>
 }
@@ -44,14 +52,40 @@ async function runOrder(
   http: AcmeHttp,
   request: OrderRequest,
 ): Promise<Certificate> {
+  const { name, finalizations } = request
+  const finalization = finalizations.get(name) ?? (await prepare(config, http, request))
+  finalizations.delete(name)
+  try {
+    return await finalize(http, request, finalization)
+  } catch (cause) {
+    if (mayPass(cause)) finalizations.set(name, finalization)
+    throw cause
+  }
+}
+
+async function prepare(
+  config: AcmeConfig,
+  http: AcmeHttp,
+  request: OrderRequest,
+): Promise<Finalization> {
   const { client } = request
   const created = await createOrder(client, config, request)
   await authorize(client, http, created, request)
-  await poll(http, () => client.getOrder(created), 'pending')
-  const key = await makeKey()
-  const [, csr] = await acme.crypto.createCsr({ altNames: [request.name] }, key)
-  await client.finalizeOrder(created, csr)
-  const finished = await poll(http, () => client.getOrder(created), 'processing')
+  return { created, key: await makeKey() }
+}
+
+/** Continues from the state that the CA reports, so it can be repeated. */
+async function finalize(
+  http: AcmeHttp,
+  { client, name }: OrderRequest,
+  { created, key }: Finalization,
+): Promise<Certificate> {
+  const { status } = await poll(http, () => client.getOrder(created), /^(?:pending|processing)$/)
+  if (status === 'ready') {
+    const [, csr] = await acme.crypto.createCsr({ altNames: [name] }, key)
+    await client.finalizeOrder(created, csr)
+  }
+  const finished = await poll(http, () => client.getOrder(created), /^processing$/)
   return parseCertificate(await client.getCertificate(finished), key)
 }
 
@@ -82,27 +116,28 @@ async function authorize(client: Client, http: AcmeHttp, created: Order, request
   if (challenge === undefined) throw new Error('the CA offers no HTTP-01 challenge')
   await request.publish(await client.getChallengeKeyAuthorization(challenge))
   await client.completeChallenge(challenge)
-  await poll(http, read, 'pending', validationFailed)
+  await poll(http, read, /^pending$/, validationFailed)
 }
 
-/** Reads until the status is no longer `waiting`. Rejects unless the outcome is a success. */
+/** Reads while the status matches `waiting`. Rejects unless the outcome is a success. */
 async function poll<T extends { readonly status: string; readonly error?: object | undefined }>(
   http: AcmeHttp,
   read: () => Promise<T>,
-  waiting: string,
+  waiting: RegExp,
   errorPrefix = '',
 ): Promise<T> {
   const deadlineMs = performance.now() + pollMsMax
   for (let polls = 1; ; polls++) {
     const found = await read()
     if (found.status === 'valid' || found.status === 'ready') return found
-    if (found.status !== waiting) {
+    if (!waiting.test(found.status)) {
       throw new Error(errorPrefix + (Object(found.error).detail ?? `the order is ${found.status}`))
     }
     const waitMs = Math.max(http.retryAfterMs ?? backoffMs(polls, 500, waitMsMax), 500)
     if (performance.now() + waitMs > deadlineMs) {
-      const reason = `the order is still ${waiting}`
-      throw waitMs > waitMsMax ? new RetryLater(reason, waitMs) : new Error(errorPrefix + reason)
+      const reason = `the order is still ${found.status}`
+      if (waitMs > waitMsMax) throw new RetryLater(reason, waitMs)
+      throw new CaUnavailable(errorPrefix + reason)
     }
     await Bun.sleep(waitMs)
   }

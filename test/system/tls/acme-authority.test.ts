@@ -113,6 +113,22 @@ test('a 503 at any step wastes no order, and a rate limit delays only its name',
   expect(out).toContain('\nfnd_warnings{code="certificate-not-issued"} 1\n')
 })
 
+test('an order that the CA interrupts after it has issued the certificate is continued', async () => {
+  const httpPort = await freePort()
+  await using pebble = await startPebble(httpPort)
+  await using proxy = new AcmeProxy(pebble)
+  let refusals = 0
+  // The fourth refusal ends the attempt.
+  proxy.intercept = path =>
+    path.startsWith('/certZ/') && refusals++ < 4
+      ? problem(503, 'rateLimited', 'busy', '0')
+      : undefined
+  await using fnd = await Fnd.start({ ...proxy.env, ...acme(httpPort) })
+  await until(async () => (await servedBy(fnd, pebble.root)) !== '', 'a certificate is served')
+  expect(fnd.logText()).toContain('cannot obtain a certificate for fn.test: busy')
+  expect(proxy.orders).toHaveLength(1)
+})
+
 test('a name validates behind a proxy that redirects port 80 to HTTPS', async () => {
   const tlsPort = await freePort()
   await using front = Bun.serve({
