@@ -159,7 +159,7 @@ function follow(
     for (const message of lines.push(chunk)) {
       progress.update(message)
       const errorText = pullErrorOf(message)
-      if (errorText !== undefined) failure = new DockerError(statusOf(errorText), errorText)
+      if (errorText !== undefined) failure = new DockerError(500, errorText)
     }
   })
   stream.on('end', () => (failure === undefined ? done.resolve() : done.reject(failure)))
@@ -176,10 +176,15 @@ function follow(
   return done.promise.finally(() => signal.removeEventListener('abort', onAbort))
 }
 
-/** Errors that come after the response head have no status, so it is inferred from the text. */
+/**
+ * Infers the registry's status from the text. An error that comes after the response head has none,
+ * and Docker's classic image store reports most refusals with 500.
+ */
 function statusOf(text: string): number {
   if (/toomanyrequests|too many requests/i.test(text)) return 429
-  return /not found|manifest unknown|does not exist/i.test(text) ? 404 : 500
+  if (/not found|manifest unknown|does not exist/i.test(text)) return 404
+  // The daemon's own "permission denied" is no refusal by the registry.
+  return /\bunauthorized\b|(?:^|: )denied\b|no basic auth|403 Forbidden/i.test(text) ? 401 : 500
 }
 
 const codeByStatus: Readonly<Record<number, ErrorCode>> = {
@@ -191,7 +196,8 @@ const codeByStatus: Readonly<Record<number, ErrorCode>> = {
 }
 
 function toPullError(displayName: string, { statusCode, message }: DockerError): FndError {
-  return new FndError(codeByStatus[statusCode] ?? 'pull-failed', {
+  const status = statusCode === 500 ? statusOf(message) : statusCode
+  return new FndError(codeByStatus[status] ?? 'pull-failed', {
     detail: `'${displayName}': ${plainText(message)}`,
   })
 }
