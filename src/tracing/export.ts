@@ -14,6 +14,7 @@ import type { Logger } from '../base/log.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { withTimeout } from '../base/time/wait.ts'
 import type { TracingConfig } from '../config/tracing.ts'
+import { listenForRejections, type Rejection, takeRejection } from './rejections.ts'
 
 type ExportResult = Parameters<Parameters<SpanExporter['export']>[1]>[0]
 
@@ -39,6 +40,7 @@ export class SpanExport implements SpanProcessor {
   constructor(config: TracingConfig, log: Logger) {
     this.#config = config
     this.#log = log
+    listenForRejections()
     const Exporter = config.protocol === 'http/json' ? JsonExporter : ProtobufExporter
     this.#exporter = new Exporter({ url: config.url, headers: { ...config.headers } })
     this.#batches = new BatchSpanProcessor({
@@ -75,7 +77,13 @@ export class SpanExport implements SpanProcessor {
 
   async #export(spans: ReadableSpan[]): Promise<ExportResult> {
     let result: ExportResult = { code: failure, error: new Error('it did not respond in time') }
-    const sent = new Promise<ExportResult>(resolve => this.#exporter.export(spans, resolve))
+    let rejection: Rejection | undefined
+    const sent = new Promise<ExportResult>(resolve =>
+      this.#exporter.export(spans, given => {
+        rejection = takeRejection()
+        resolve(given)
+      }),
+    )
     const settled = sent.catch((error: Error) => ({ code: failure, error }))
     await withTimeout(
       systemClock,
@@ -85,8 +93,13 @@ export class SpanExport implements SpanProcessor {
       exportMsMax,
     )
     this.#pending -= spans.length
-    this.counts[result.code === success ? 'exported' : 'failed'] += spans.length
+    const failed =
+      result.code === success ? Math.min(rejection?.count ?? 0, spans.length) : spans.length
+    this.counts.failed += failed
+    this.counts.exported += spans.length - failed
     if (result.code !== success) this.#warn(reasonOf(result.error))
+    else if (rejection !== undefined)
+      this.#warn(`it has rejected spans: ${rejection.reason || 'no reason given'}`)
     else if (this.#isFailing) {
       this.#isFailing = false
       this.#log.info('spans reach the collector again')
