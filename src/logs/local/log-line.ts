@@ -79,7 +79,13 @@ export function matchesTime({ sinceMs = 0, untilMs = Infinity }: LogFilter, time
   return timeMs >= sinceMs && timeMs < untilMs
 }
 
-export function textMatcher({ grep, ignoresCase }: LogFilter): (text: string) => boolean {
+/** Searches the text that is shown, which lacks the codes for colours and links. */
+export function textMatcher(filter: LogFilter): (text: string) => boolean {
+  const matches = rawTextMatcher(filter)
+  return filter.grep === undefined ? matches : text => matches(Bun.stripANSI(text))
+}
+
+export function rawTextMatcher({ grep, ignoresCase }: LogFilter): (text: string) => boolean {
   if (grep === undefined) return () => true
   if (ignoresCase !== true) return text => text.includes(grep)
   const pattern = new RegExp(grep.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'i')

@@ -11,6 +11,7 @@ import {
   matchesOrigin,
   matchesTime,
   numbersPerMs,
+  rawTextMatcher,
   textMatcher,
   weightOf,
 } from './log-line.ts'
@@ -100,6 +101,13 @@ export function planPage<P extends Part>(all: readonly P[], range: Range, isBack
   return { parts, range }
 }
 
+/** Such a code may stand inside the text that is sought. A record's header can look like one. */
+function hasEscapeCode(block: Buffer): boolean {
+  for (let at = block.indexOf(0x1b); at >= 0; at = block.indexOf(0x1b, at + 1))
+    if ('[]('.includes(String.fromCharCode(block[at + 1] ?? 0))) return true
+  return false
+}
+
 /** Collects the nearest matching lines of parts whose numbers may interleave. */
 export class PageScan {
   readonly #request: PageRequest
@@ -122,8 +130,12 @@ export class PageScan {
     // U+FFFD also stands for invalid bytes.
     if (grep === undefined || grep.includes('\ufffd')) return
     const encoding = Buffer.byteLength(grep) === grep.length ? 'latin1' : 'utf8'
-    const matchesDecoded = (block: Buffer) => this.#matchesText(block.toString(encoding))
-    this.#blockTests.push(ignoresCase === true ? matchesDecoded : contains(grep))
+    const matchesRaw = rawTextMatcher(request.filter)
+    const matches =
+      ignoresCase === true
+        ? (block: Buffer) => matchesRaw(block.toString(encoding))
+        : contains(grep)
+    this.#blockTests.push(block => matches(block) || hasEscapeCode(block))
   }
 
   needs(part: Part): boolean {

@@ -22,10 +22,11 @@ export interface SyslogSource extends LogSource {
 export type SyslogHead = (line: NewLine) => string
 
 /**
- * `octets`: its length precedes each message (RFC 6587 §3.4.1, RFC 5425). `datagram`: each message
- * is one, of at most `datagramBytesMax`; a longer line becomes several messages.
+ * `octets`: its length precedes each message (RFC 6587 §3.4.1, RFC 5425). `lf`: a line feed ends it
+ * (§3.4.2). `datagram`: each message is one, of at most `datagramBytesMax`; a longer line becomes
+ * several messages.
  */
-export type SyslogFraming = 'octets' | 'datagram'
+export type SyslogFraming = 'octets' | 'lf' | 'datagram'
 
 /**
  * Receivers must accept 480 bytes and should accept 2048 (RFC 5424 §6.1); common ones accept 8 KiB.
@@ -84,6 +85,11 @@ export function syslogMessages(
   const { stream, bytes } = line
   const text = `<${userFacility * 8 + severities[stream]}>${head(line)}`
   const prefix = encoder.encode(bytes.length === 0 ? text : `${text} `)
+  if (framing === 'lf') {
+    // A line feed in a name or in the text would begin a message of its own.
+    const oneLine = Buffer.concat([prefix, bytes]).toString('latin1').replaceAll('\n', ' ')
+    return [Buffer.from(`${oneLine}\n`, 'latin1')]
+  }
   if (framing === 'octets') {
     const length = encoder.encode(`${prefix.length + bytes.length} `)
     return [Buffer.concat([length, prefix, bytes])]

@@ -12,7 +12,12 @@ import { systemClock } from '../../base/time/clock.ts'
 import { resolvesWithin } from '../../base/time/wait.ts'
 import type { FnSpec } from '../../exec/driver.ts'
 import type { SyslogStats } from '../../metrics/sources.ts'
-import { parseSyslogUrl, type SyslogTarget, syslogFormat } from '../../model/logs/syslog-url.ts'
+import {
+  parseSyslogUrl,
+  type SyslogTarget,
+  syslogFormat,
+  usesLineFeeds,
+} from '../../model/logs/syslog-url.ts'
 import type { LineCopy } from '../local/instance-output.ts'
 import { SyslogEndpoint, type SyslogLimits, type SyslogShared } from './endpoint.ts'
 import { bsdSyslogHead, syslogHead, syslogMessages } from './message.ts'
@@ -102,7 +107,8 @@ export class SyslogSender implements AsyncDisposable {
       return undefined
     }
     const { target } = parsed
-    const framing = isDatagram(target) ? 'datagram' : 'octets'
+    const streamFraming = usesLineFeeds(target) ? 'lf' : 'octets'
+    const framing = isDatagram(target) ? 'datagram' : streamFraming
     const isBsd = syslogFormat(target) === 'rfc3164'
     // Local receivers expect no host name in RFC 3164, and would take it for the tag.
     const hostname = isBsd && 'path' in target ? '' : this.#hostname

@@ -31,6 +31,11 @@ export function syslogFormat(target: SyslogTarget): SyslogFormat {
   return named ?? ('path' in target && target.path === systemLog ? 'rfc3164' : 'rfc5424')
 }
 
+/** Whether a line feed ends each message of a stream, in place of a length before it. */
+export function usesLineFeeds(target: SyslogTarget): boolean {
+  return new URL(target.url).searchParams.get('framing') === 'lf'
+}
+
 export function parseSyslogUrl(url: string): SyslogUrlResult {
   const scheme = /^([A-Za-z][A-Za-z0-9+.-]*):/.exec(url)?.[1]?.toLowerCase()
   const known = syslogSchemes.find(name => name === scheme)
@@ -42,8 +47,13 @@ export function parseSyslogUrl(url: string): SyslogUrlResult {
   if (`${parsed.username}${parsed.password}${parsed.hash}` !== '') {
     return invalid('it must not contain a user or a fragment')
   }
-  if (!/^(\?format=rfc(3164|5424))?$/.test(parsed.search)) {
-    return invalid('the query must be format=rfc5424 or format=rfc3164')
+  const pairs = parsed.search === '' ? [] : parsed.search.slice(1).split('&')
+  const isRepeated = new Set(parsed.searchParams.keys()).size < pairs.length
+  if (isRepeated || !pairs.every(pair => /^(?:format=rfc(?:3164|5424)|framing=lf)$/.test(pair))) {
+    return invalid('the query may have format=rfc5424 or format=rfc3164, and framing=lf')
+  }
+  if (parsed.searchParams.has('framing') && (known === 'udp' || known === 'unixgram')) {
+    return invalid('datagrams have no framing')
   }
   return known === 'unix' || known === 'unixgram'
     ? socketTarget(url, known, parsed)

@@ -114,6 +114,16 @@ test('lines survive a restart in private files, and every filter applies', async
   for (const [filter, texts] of cases) expect(await node.texts(filter)).toEqual(texts)
 })
 
+test('a search matches the text that is shown, and not its colour codes', async () => {
+  const node = new Node()
+  const line = '\x1b[31mERROR\x1b[0m payment failed'
+  node.print('f', line)
+  await node.restart()
+  expect(await node.texts({ grep: 'ERROR payment' })).toEqual([line])
+  expect(await node.texts({ grep: 'error payment', ignoresCase: true })).toEqual([line])
+  expect(await node.texts({ grep: '31m' })).toEqual([])
+})
+
 test('a damaged block and a torn tail are skipped, with a warning', async () => {
   const node = new Node()
   for (const text of ['damaged', 'intact', 'torn']) {

@@ -78,6 +78,13 @@ describe('a message', () => {
     expect(decoder.decode(framed)).toBe(`${plain.length} ${decoder.decode(plain)}`)
   })
 
+  test('that ends with a line feed has no other', () => {
+    const bytes = encoder.encode('größe\n<14>forged')
+    const plain = only(syslogMessages(syslogHead(source), { ...line, bytes }, 'datagram'))
+    const framed = only(syslogMessages(syslogHead(source), { ...line, bytes }, 'lf'))
+    expect(decoder.decode(framed)).toBe(`${decoder.decode(plain).replace('\n', ' ')}\n`)
+  })
+
   test('keeps bytes that are not text', () => {
     const bytes = new Uint8Array([0xff, 0x00, 0x80])
     const message = only(syslogMessages(syslogHead(source), { ...line, bytes }, 'octets'))

@@ -29,7 +29,8 @@ describe('a syslog URL', () => {
     ['udp://h%0a', 'invalid host'],
     ['tcp://h/path', 'it must not contain a path'],
     ['tcp://u:p@h', 'it must not contain a user or a fragment'],
-    ['tcp://h?x', 'the query must be format=rfc5424 or format=rfc3164'],
+    ['tcp://h?x', 'the query may have format=rfc5424 or format=rfc3164, and framing=lf'],
+    ['udp://h?framing=lf', 'datagrams have no framing'],
     ['unix://run/log', 'no absolute path, as in unix:///dev/log'],
     ['unix:///', 'no absolute path, as in unix:///dev/log'],
     ['unix:///%ff', 'no absolute path, as in unix:///dev/log'],
@@ -48,6 +49,7 @@ test.each([
   ['unixgram:///dev/log?format=rfc5424', 'rfc5424'],
   ['unixgram:///run/log', 'rfc5424'],
   ['udp://h?format=rfc3164', 'rfc3164'],
+  ['tcp://h?framing=lf&format=rfc3164', 'rfc3164'],
 ] as const)('%s gets %s', (url, format) => {
   const parsed = parseSyslogUrl(url)
   expect(parsed.ok && syslogFormat(parsed.target)).toBe(format)
