@@ -62,6 +62,8 @@ export interface ChangeOptions {
   readonly toFnId?: string | undefined
   /** Builds the audit record of one log entry. */
   readonly auditOf?: (fnId: string, ids: readonly string[]) => Audit | undefined
+  /** Records that calls were not changed, although the entry's record may name them. */
+  readonly recordRefusal?: (fnId: string, ids: readonly string[], reason: string) => Promise<void>
 }
 
 export interface StoredMessage {
@@ -157,7 +159,13 @@ export class QueuedCalls {
     { id, row }: CallView,
     options?: ChangeOptions,
   ): Promise<CallView> {
-    const [outcome = 'unknown'] = await this.commit(type, row.fnId, [id], options)
+    const isMove = (options?.toFnId ?? row.fnId) !== row.fnId
+    const refusal = isMove ? undefined : refusalByState(type, row)
+    if (refusal !== undefined)
+      await options?.recordRefusal?.(row.fnId, [id], errorOf(refusal).message)
+    const [outcome = 'unknown'] = refusal
+      ? [refusal]
+      : await this.commit(type, row.fnId, [id], options)
     if (outcome !== 'ok') throw errorOf(outcome)
     await this.#deps.linearize()
     // A call that is kept for no time may be gone already.
@@ -171,7 +179,7 @@ export class QueuedCalls {
     type: ChangeType,
     lane: string,
     ids: readonly string[],
-    { toFnId = lane, auditOf }: ChangeOptions = {},
+    { toFnId = lane, auditOf, recordRefusal }: ChangeOptions = {},
   ): Promise<ChangeResults> {
     const { leader, policyOf } = this.#deps
     if (ids.length === 0) return []
@@ -190,7 +198,13 @@ export class QueuedCalls {
             audit,
           },
     )
-    return result as ChangeResults
+    const results = result as ChangeResults
+    for (const outcome of new Set(results)) {
+      if (outcome === 'ok') continue
+      const refused = ids.filter((_, at) => results[at] === outcome)
+      await recordRefusal?.(fnIdOf(lane), refused, errorOf(outcome).message)
+    }
+    return results
   }
 
   /** The result of a cancelled attempt is ignored, so the cancellation has to record it. */
@@ -295,6 +309,12 @@ export class QueuedCalls {
     if (this.#waiting === 0) return
     for (const id of ids) for (const wake of this.#waiters.get(id) ?? []) wake()
   }
+}
+
+/** The store refuses the same, but only after it has written the change's audit record. */
+function refusalByState(type: ChangeType, row: CallRow): 'ended' | 'waiting' | undefined {
+  if (type === 'cancel') return isFinished(row) ? 'ended' : undefined
+  return isFinished(row) ? undefined : 'waiting'
 }
 
 function errorOf(outcome: Exclude<ChangeResult, 'ok'>): FndError {

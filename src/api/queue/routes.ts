@@ -58,13 +58,21 @@ export function changeBy(
   adminRequest: AdminRequest | undefined,
   toFnId?: string,
 ): ChangeOptions {
-  const auditOf = (fnId: string, ids: readonly string[]) => {
+  const describe = (fnId: string, ids: readonly string[]) => {
     const [object = '', app = ''] = (functions.nameOf(fnId) ?? fnId).split('/').reverse()
     const calls = ids.length === 1 ? `call ${ids[0]}` : `${ids.length} calls`
     const to = toFnId === undefined || toFnId === fnId ? '' : ` to ${functions.nameOf(toFnId)}`
-    return adminRequest?.audit({ app, object, summary: calls + to })
+    return { app, object, summary: calls + to }
   }
-  return { toFnId, auditOf }
+  return {
+    toFnId,
+    auditOf: (fnId, ids) => adminRequest?.audit(describe(fnId, ids)),
+    async recordRefusal(fnId, ids, reason) {
+      const what = describe(fnId, ids)
+      const summary = `${adminRequest?.rule.action} of ${what.summary}: ${reason}`
+      await adminRequest?.record({ ...what, summary }, 'refused')
+    },
+  }
 }
 
 function callForReader(deps: CallsApiDeps, view: CallView): WireCall {

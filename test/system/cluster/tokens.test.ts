@@ -45,12 +45,20 @@ test('every node knows of a token and its revocation, and has the same records',
   const headers = { 'fn-invoke-type': 'detached', 'fnd-delay': '1h' }
   const id = (await fetch(invokeUrl, { method: 'POST', headers })).headers.get('fn-call-id')
   expect(await statusAt(followers[1], token, 'DELETE', `/fnd/v1/calls/${id}`)).toBe(200)
+  expect(await statusAt(followers[1], token, 'DELETE', `/fnd/v1/calls/${id}`)).toBe(409)
   await followers[0].api('DELETE', '/fnd/v1/tokens/ci')
   expect(await statuses(token)).toEqual([401, 401, 401])
   await cluster.waitUntilConverged()
   for (const node of cluster.nodes) {
     const { items } = await node.api('GET', '/fnd/v1/audit?actor=ci')
-    expect(items).toMatchObject([{ action: 'calls.cancel', app: 'blog', summary: `call ${id}` }])
+    expect(items).toMatchObject([
+      {
+        action: 'refused',
+        app: 'blog',
+        summary: expect.stringContaining(`calls.cancel of call ${id}`),
+      },
+      { action: 'calls.cancel', app: 'blog', summary: `call ${id}` },
+    ])
   }
 })
 
