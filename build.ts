@@ -21,6 +21,7 @@ import { dirname, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import type { BunPlugin } from 'bun'
 import manifest from './package.json' with { type: 'json' }
+import { signAdHoc } from './scripts/build/ad-hoc-signature.ts'
 import { packageFile } from './scripts/build/package-files.ts'
 import {
   bunOf,
@@ -291,6 +292,8 @@ export async function build(options: BuildOptions): Promise<void> {
       },
     })
     for (const log of built.logs) console.error(String(log))
+    if (os === 'darwin' && cpu === 'x64')
+      writeFileSync(partial, signAdHoc(readFileSync(partial), 'fnd'))
     chmodSync(partial, 0o755)
     renameSync(partial, outfile)
   } finally {

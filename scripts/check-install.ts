@@ -38,6 +38,8 @@ async function install(from: string, ...flags: string[]): Promise<string> {
 const repository = join(dir, 'fnd.git')
 await $`git clone --quiet --bare --depth 1 ${`file://${root}`} ${repository}`
 
+const gitFlags = ['--allow-git=root', '--install-links']
+
 /** Each method resolves to the path of the installed command. */
 const methods: Record<string, () => Promise<string>> = {
   async 'the packed project'() {
@@ -45,11 +47,17 @@ const methods: Record<string, () => Promise<string>> = {
     return install(`./fnd-${version}.tgz`, '--ignore-scripts')
   },
   async 'a git URL, over that installation'() {
-    const flags = ['--ignore-scripts=false', `--script-shell=${shell}`]
+    const flags = ['--ignore-scripts=false', `--script-shell=${shell}`, ...gitFlags]
     const command = await install(`git+file://${repository}`, ...flags)
     // A user who cannot change the link gets the shell script too.
     match(realpathSync(command), /\/packaging\/fnd\.sh$/)
     return command
+  },
+  async 'a git URL with the newest npm'() {
+    await $`npm install --ignore-scripts --prefix ${dir}/newest npm@latest`.quiet()
+    const flags = ['--prefer-offline', '--ignore-scripts', '--prefix', prefix, ...gitFlags]
+    await $`${dir}/newest/node_modules/.bin/npm install -g ${flags} ${`git+file://${repository}`}`.quiet()
+    return join(prefix, 'bin/fnd')
   },
 }
 

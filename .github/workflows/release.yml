@@ -79,10 +79,15 @@ jobs:
           GH_REPO: ${{ github.repository }}
         run: |
           tag=$GITHUB_REF_NAME
-          if gh release view "$tag" > /dev/null; then
-            gh release upload "$tag" release/* --clobber
-          else
+          # An immutable release takes files only while it is a draft.
+          if ! immutable=$(gh release view "$tag" --json isImmutable --jq .isImmutable); then
             changelog=$GITHUB_SERVER_URL/$GH_REPO/blob/$tag/CHANGELOG.md
-            gh release create "$tag" release/* --verify-tag --title "fnd ${tag#v}" \
+            gh release create "$tag" --draft --verify-tag --title "fnd ${tag#v}" \
               --notes "Read the [changelog]($changelog) before you upgrade."
+          elif [ "$immutable" = true ]; then
+            gh release download "$tag" --pattern SHA256SUMS --output - | cmp - release/SHA256SUMS && exit
+            echo "$tag is published and immutable, but lacks these files; tag a new version." >&2
+            exit 1
           fi
+          gh release upload "$tag" release/* --clobber
+          gh release edit "$tag" --draft=false

@@ -162,7 +162,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
     'cluster/drill',
     'faults/production',
   ],
-  offsite: ['system/offsite/', 'upgrade/offsite', 'faults/offsite'],
+  offsite: ['system/offsite/', 'upgrade/offsite', 'faults/offsite', 'faults/reporting'],
   ports: [
     'recipes/postgresql',
     'private-ports',
@@ -211,7 +211,7 @@ export const testsOfFolder: Readonly<Record<string, readonly string[]>> = {
   ],
   systemd: ['system/service/'],
   tls: ['system/tls/', 'recipes/domain'],
-  tracing: [],
+  tracing: ['faults/reporting'],
   uptime: ['cluster/uptime', 'faults/uptime'],
   'volumes/sync': [
     'wanted-files',
@@ -242,7 +242,7 @@ export const testsOfPath: Readonly<Record<string, readonly string[]>> = {
   'examples/': ['docs-examples'],
   'package-lock.json': ['test:install', 'shared/zoo'],
   'packaging/': ['test:install', 'system/service/'],
-  'scripts/build/': ['test:install', 'system/windows/'],
+  'scripts/build/': ['test:install', 'mac-signature', 'system/windows/'],
 }
 
 /** Seconds on two cores. Going over a budget prints a warning, and never fails a run. */

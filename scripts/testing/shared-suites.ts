@@ -146,6 +146,7 @@ export const sharedSuites: readonly Job[] = [
   cases('faults/overload'),
   cases('faults/production'),
   cases('faults/releases'),
+  cases('faults/reporting'),
   cases('faults/scaling'),
   cases('faults/sequences'),
   cases('faults/services'),

@@ -16,7 +16,7 @@ const installScript = `
 
 /** Returns the path of the program. Its first use installs it from conda-forge. */
 export async function condaProgram(
-  name: 'actionlint' | 'rclone' | 'redis-server' | 'restic',
+  name: 'actionlint' | 'rclone' | 'redis-server' | 'restic' | 'sigtool',
 ): Promise<string> {
   return `${await condaBinDir(name)}/${name}`
 }

@@ -1,6 +1,6 @@
 /** The GitHub workflows: actionlint checks them, and the steps that need no GitHub run here. */
 import { afterAll, expect, test } from 'bun:test'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { $ } from 'bun'
@@ -52,4 +52,22 @@ test('the job for macOS and Windows passes with the client for Linux', async () 
   await $`${process.execPath} build.ts --target client --outfile ${dir}/dist/fnd`.cwd(root).quiet()
   const { exitCode, stderr } = await runStep('ci.yml', 'Run the client', dir)
   expect(exitCode, `${stderr}`).toBe(0)
+})
+
+test.each([
+  ['no release', 'exit 1', '', 0, 'view create upload edit'],
+  ['a draft', 'echo false', '', 0, 'view upload edit'],
+  ['an immutable release with the same files', 'echo true', 'sums', 0, 'view download'],
+  ['an immutable release without them', 'echo true', '', 1, 'view download'],
+])('publishing finds %s', async (_, view, sums, exitCode, commands) => {
+  const cwd = mkdtempSync(join(dir, 'publish-'))
+  mkdirSync(join(cwd, 'release'))
+  writeFileSync(join(cwd, 'release/SHA256SUMS'), 'sums')
+  const script = `#!/bin/sh
+    printf '%s ' "$2" >> commands
+    case $2 in view) ${view};; download) printf '${sums}';; esac`
+  writeFileSync(join(cwd, 'gh'), script, { mode: 0o755 })
+  const env = { PATH: `${cwd}:${process.env.PATH}`, GITHUB_REF_NAME: 'v1.0.0' }
+  expect((await runStep('release.yml', 'Attach the files', cwd, env)).exitCode).toBe(exitCode)
+  expect(readFileSync(join(cwd, 'commands'), 'utf8').trim()).toBe(commands)
 })
