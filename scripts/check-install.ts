@@ -56,7 +56,8 @@ const methods: Record<string, () => Promise<string>> = {
   async 'a git URL with the newest npm'() {
     await $`npm install --ignore-scripts --prefix ${dir}/newest npm@latest`.quiet()
     const flags = ['--prefer-offline', '--ignore-scripts', '--prefix', prefix, ...gitFlags]
-    await $`${dir}/newest/node_modules/.bin/npm install -g ${flags} ${`git+file://${repository}`}`.quiet()
+    const npm = join(dir, 'newest/node_modules/.bin/npm')
+    await $`${npm} install -g ${flags} ${`git+file://${repository}`}`.quiet()
     return join(prefix, 'bin/fnd')
   },
 }

@@ -12,7 +12,7 @@ export interface PointContents {
   readonly objects: readonly StoredObject[]
 }
 
-/** Neighbouring points share most objects, so an entry has only the difference to the one before. */
+/** Neighbouring points share most objects, so an entry has only its differences. */
 export interface KnownPoint extends Omit<PointContents, 'objects'> {
   readonly name: string
   /** The size with which the store listed it. */

@@ -113,7 +113,7 @@ test('a 503 at any step wastes no order, and a rate limit delays only its name',
   expect(out).toContain('\nfnd_warnings{code="certificate-not-issued"} 1\n')
 })
 
-test('an order that the CA interrupts after it has issued the certificate is continued', async () => {
+test('an order that the CA interrupts at the download is continued', async () => {
   const httpPort = await freePort()
   await using pebble = await startPebble(httpPort)
   await using proxy = new AcmeProxy(pebble)
