@@ -44,20 +44,16 @@ test('every node knows of a token and its revocation, and has the same records',
   const { invokeUrl } = await leader.create('f', 'example/image', { app: 'blog' })
   const headers = { 'fn-invoke-type': 'detached', 'fnd-delay': '1h' }
   const id = (await fetch(invokeUrl, { method: 'POST', headers })).headers.get('fn-call-id')
+  expect(await statusAt(followers[1], token, 'POST', `/fnd/v1/calls/${id}/drop`)).toBe(409)
   expect(await statusAt(followers[1], token, 'DELETE', `/fnd/v1/calls/${id}`)).toBe(200)
-  expect(await statusAt(followers[1], token, 'DELETE', `/fnd/v1/calls/${id}`)).toBe(409)
   await followers[0].api('DELETE', '/fnd/v1/tokens/ci')
   expect(await statuses(token)).toEqual([401, 401, 401])
   await cluster.waitUntilConverged()
   for (const node of cluster.nodes) {
     const { items } = await node.api('GET', '/fnd/v1/audit?actor=ci')
     expect(items).toMatchObject([
-      {
-        action: 'refused',
-        app: 'blog',
-        summary: expect.stringContaining(`calls.cancel of call ${id}`),
-      },
       { action: 'calls.cancel', app: 'blog', summary: `call ${id}` },
+      { action: 'refused', app: 'blog', summary: expect.stringMatching(/^calls\.drop of call /) },
     ])
   }
 })
