@@ -118,7 +118,9 @@ function untriedSince(before: App, { app, stopped }: Model): string[] {
   const services = { ...app.services }
   const names = stopped.filter(name => before.services[name]?.version !== services[name]?.version)
   for (const name of names) services[name] = before.services[name] as Service
-  return Bun.deepEquals(before, { ...app, services }) ? names : []
+  // The host name belongs to `web`.
+  const host = names.includes('web') ? before.host : app.host
+  return Bun.deepEquals(before, { ...app, services, host }) ? names : []
 }
 
 function keptSince(before: App, after: App): string[] {
