@@ -349,11 +349,11 @@ async function remove(
       ? ['the volume', path ?? paths.join(', '), 'of', volume.function].filter(Boolean).join(' ')
       : `${path} in the volume of ${volume.function}`
   if (!yes) {
-    terminal.note(`This deletes ${what} permanently.`)
     const isWholeVolume = path === undefined || paths.every(one => one === path)
+    terminal.note(`This deletes ${what}${isWholeVolume ? ' permanently' : ''}.`)
     if (isWholeVolume)
       terminal.note('Its snapshots, and any copies that former homes have set aside, go with it.')
-    await confirmLoss(terminal, 'deleting a volume', name)
+    await confirmLoss(terminal, isWholeVolume ? 'deleting a volume' : 'deleting files', name)
   }
   const checkApp = await prepareVolumeCheck(session, path === undefined ? [] : [volume], 'stored')
   await client.request('DELETE /fnd/v1/volumes/:app/:fn', { ...names, query: { path } })
