@@ -15,6 +15,7 @@ import {
   schedulePrefix,
   withPause,
 } from '../schedules/schedule.ts'
+import { jwtKeySetting, privateSetting, sourceKey } from '../settings/settings.ts'
 
 export interface RenamableFn extends Pick<Fn, 'name' | 'image' | 'annotations'> {
   readonly triggers: readonly Pick<Trigger, 'source' | 'annotations'>[]
@@ -68,7 +69,11 @@ export function findInheritances(
 ): Map<string, Inheritance> {
   const formersByName = findFormers(before, after)
   const pausesByName = Map.groupBy(findPauses(before, after), ({ one }) => one.fn)
-  const heirs = after.filter(({ name }) => formersByName.has(name) || pausesByName.has(name))
+  const { added, closures } = findUnmatched(before, after, formersByName)
+  const mayReplace = (name: string): boolean => closures.length > 0 && added.has(name)
+  const heirs = after.filter(
+    ({ name }) => formersByName.has(name) || pausesByName.has(name) || mayReplace(name),
+  )
   return new Map(
     heirs.map(fn => {
       const formers = formersByName.get(fn.name) ?? []
@@ -83,7 +88,7 @@ export function findInheritances(
           return { key, value, note }
         }),
       )
-      const all = [...settings, ...pauses]
+      const all = [...settings, ...pauses, ...(mayReplace(fn.name) ? closures : [])]
       const annotations = Object.fromEntries(all.map(({ key, value }) => [key, value]))
       const notes = new Map(all.map(({ key, note }) => [key, note]))
       return [fn.name, { formers, annotations, notes }]
@@ -119,6 +124,32 @@ function findFormers(
     return found ? [[fn.name, found]] : []
   })
   return new Map(pairs)
+}
+
+/**
+ * A rename that also changes the code may not be recognised. Each new function without a known
+ * predecessor is therefore closed like those that leave the project without a known successor.
+ */
+function findUnmatched(
+  before: readonly RenamableFn[],
+  after: readonly RenamableFn[],
+  formersByName: ReadonlyMap<string, readonly RenamableFn[]>,
+) {
+  const replaced = new Set(formersByName.values().flatMap(all => all.map(({ name }) => name)))
+  const staying = new Set(after.filter(one => !one.isDropped).map(({ name }) => name))
+  const closures = before
+    .filter(({ name }) => !staying.has(name) && !replaced.has(name))
+    // A function that was deployed by itself has never been in the project.
+    .filter(({ annotations }) => !(sourceKey in annotations))
+    .flatMap(({ name, annotations }) =>
+      [privateSetting, jwtKeySetting].flatMap(key => {
+        const value = annotations[key] ?? 'false'
+        const note = `${key.replace('fnd.io/', '')} is set, because it may replace ${name}`
+        return value === 'false' ? [] : { key, value, note }
+      }),
+    )
+  const known = new Set([...before.map(({ name }) => name), ...formersByName.keys()])
+  return { added: staying.difference(known), closures }
 }
 
 /** The schedules that the change adds, each with the paused one that it replaces. */

@@ -333,3 +333,6 @@ export function isInvokeKeyValid(appAnnotations: Annotations, presented: string)
   const expected = Buffer.from(invokeKeyHashOf(appAnnotations) ?? '', 'hex')
   return expected.length === 32 && timingSafeEqual(expected, digest(presented))
 }
+
+/** The annotation that records which file a function was deployed from, outside a project. */
+export const sourceKey = 'fnd-deploy/source'

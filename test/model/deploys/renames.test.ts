@@ -12,6 +12,7 @@ function at(source: string, host?: string): Partial<RenamableFn> {
 }
 
 const old = (more: Partial<RenamableFn> = {}) => fn('old', { annotations: closed, ...more })
+const single = old({ annotations: { ...closed, 'fnd-deploy/source': '"old.ts"' } })
 const host = (name: string) => at(`/${name}`, 'a.example')
 
 test.each<[string, RenamableFn[], RenamableFn[], string[]]>([
@@ -19,7 +20,7 @@ test.each<[string, RenamableFn[], RenamableFn[], string[]]>([
   ['its path', [old(at('/x/*'))], [fn('a', at('/x')), fn('b')], ['a']],
   ['its code', [old()], [fn('a', { image: 'old:1' }), fn('b')], ['a']],
   ['nothing, as the only pair', [old()], [fn('a')], ['a']],
-  ['nothing, beside another', [old()], [fn('a'), fn('b')], []],
+  ['nothing, beside another', [old()], [fn('a'), fn('b')], ['a', 'b']],
   ['the host of one that stays', [old(host('old'))], [old(), fn('a', host('a'))], ['a']],
   ['the code of one that stays', [old()], [old(), fn('a', { image: 'old:1' })], []],
   [
@@ -28,7 +29,8 @@ test.each<[string, RenamableFn[], RenamableFn[], string[]]>([
     [old({ isDropped: true }), fn('a', { image: 'old:1' })],
     ['a'],
   ],
-  ['nothing of a dropped one', [old()], [old({ isDropped: true }), fn('a')], []],
+  ['nothing of a dropped one', [old()], [old({ isDropped: true }), fn('a')], ['a']],
+  ['nothing of one outside the project', [single], [{ ...single, isDropped: true }, fn('a')], []],
   ['its host in a second deploy', [old(host('old')), fn('a')], [fn('a', host('a'))], ['a']],
   [
     'its code, but the host of another',

@@ -7,12 +7,10 @@ import { shellWord } from '../../../base/shell-word.ts'
 import type { BundleContent } from '../../../bundler/bundle.ts'
 import { relativePath } from '../../../bundler/platform.ts'
 import { methodsSetting } from '../../../model/routing/methods.ts'
+import { sourceKey } from '../../../model/settings/settings.ts'
 import type { FndClient } from '../../client.ts'
 import { type Existing, listTriggers } from '../../objects.ts'
 import type { DeployOptions } from '../types.ts'
-
-/** The annotation that records which file a function was deployed from. */
-export const sourceKey = 'fnd-deploy/source'
 
 export const digestKey = 'fnd.io/digest'
 
