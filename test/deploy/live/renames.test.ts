@@ -123,6 +123,26 @@ test.each(['', ' --prune'])('a pause outlasts renames by deploy%s, and rollbacks
   }
 })
 
+test('a renamed service is private already in an early step of its deploy', async () => {
+  const named = (name: string) => ({
+    [name]: { tcp: [7000], code: '../tcp', start: 'bun a.js' },
+    web: { code: '../broken', depends_on: [name] },
+  })
+  work.write({
+    ...site('broken', 'response.end()'),
+    'tcp/a.js': "require('net').createServer(one => one.on('error', () => {}).end()).listen(7000)",
+  })
+  write('early', named('db'))
+  await work.ok('deploy early')
+  await work.ok('fns update early/db --private')
+  work.write({ 'broken/a.js': 'process.exit(1)' })
+  write('early', named('store'))
+  expect(await work.fails('deploy early --prune --yes')).toContain('deployed early/store first')
+  const { annotations } = await work.json('fns show early/store')
+  expect(annotations).toMatchObject({ 'fnd.io/private': true })
+  await work.ok('apps rm early --recursive --yes')
+})
+
 test('a deploy that fails in part names what is live', async () => {
   work.write({ ...site('kept', 'response.end()'), ...site('stored', 'response.end()') })
   write('part', { api: { code: '../kept' }, web: { code: '../stored', volumes: ['data'] } })
