@@ -14,3 +14,23 @@ export function streamOf(body: AsyncIterable<Uint8Array>): ReadableStream<Uint8A
     },
   })
 }
+
+/** Joins chunks until they have `bytesMin`, for a reader to which each one costs a system call. */
+export async function* joinChunks(
+  chunks: AsyncIterable<Uint8Array>,
+  bytesMin: number,
+): AsyncGenerator<Uint8Array> {
+  const parts: Uint8Array[] = []
+  let bytes = 0
+  const take = (): Uint8Array => {
+    const taken = parts.splice(0)
+    bytes = 0
+    return taken.length === 1 ? (taken[0] as Uint8Array) : Buffer.concat(taken)
+  }
+  for await (const chunk of chunks) {
+    parts.push(chunk)
+    bytes += chunk.length
+    if (bytes >= bytesMin) yield take()
+  }
+  if (bytes > 0) yield take()
+}

@@ -34,5 +34,5 @@ export async function openBackupSource(
   if (statSync(path).isDirectory()) {
     throw new CliError('failed', `${source} is a directory, not a file from fnd backup`)
   }
-  return { backup: { read: () => createReadStream(path) } }
+  return { backup: { read: () => createReadStream(path, { highWaterMark: 2 ** 20 }) } }
 }

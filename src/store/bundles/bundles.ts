@@ -147,11 +147,13 @@ export class Bundles implements AsyncDisposable {
       chmodSync(temporary, 0o755)
       // Loaded when first needed: the tar library would cost every start several milliseconds.
       const { unpack } = await import('./unpack.ts')
+      const hasher = new Bun.CryptoHasher('sha256')
       const unpacked = await withTarCopy(tarPath, stream, chunks =>
-        unpack(chunks, temporary, limits),
+        unpack(chunks, temporary, limits, hasher),
       )
-      if (`sha256-${unpacked.hash}` !== hash) {
-        const detail = `the uploaded bundle is sha256-${unpacked.hash}`
+      const uploaded = `sha256-${hasher.digest('hex')}`
+      if (uploaded !== hash) {
+        const detail = `the uploaded bundle is ${uploaded}`
         throw new FndError('bundle-hash-mismatch', { detail })
       }
       const manifest = await readManifest(temporary, unpacked)

@@ -1,5 +1,5 @@
 /**
- * Unpacks a bundle's tar into an empty directory while hashing it. The archive is untrusted: only
+ * Unpacks a bundle's tar into an empty directory, and hashes each file. The archive is untrusted: only
  * regular files, directories and links below the root are created, each once, with fixed modes.
  * Everything is durable when this returns.
  */
@@ -10,6 +10,7 @@ import { dirname, join } from 'node:path'
 import { CliError } from '../../base/cli-error.ts'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDir, writeAll } from '../../base/files/fsync.ts'
+import { joinChunks } from '../../base/streams/adapters.ts'
 import { type ReadEntry, readTar } from '../../base/streams/tar.ts'
 import { entryPath, isLinkInside, isOuterLink } from '../../model/manifests/manifest.ts'
 import { invalid, objectId, type TreeEntry } from './trees/entries.ts'
@@ -31,8 +32,6 @@ export interface BundleLimits {
 }
 
 export interface UnpackResult {
-  /** SHA-256 over the bytes of the tar, in hex. */
-  readonly hash: string
   /** The unpacked files by path. */
   readonly files: ReadonlyMap<string, { readonly isExecutable: boolean; readonly bytes: number }>
   /** Everything that was created, to compare the directory with later. */
@@ -47,14 +46,16 @@ const overheadBytesMax = 2 * 1024 * 1024
 const headerBytesMax = 4096
 const tooMuchHeaderData = 'the tar has too much header data'
 
+/** `tarHasher` gets the bytes of the whole tar. */
 export async function unpack(
   stream: AsyncIterable<Uint8Array>,
   dir: string,
   limits: BundleLimits,
+  tarHasher?: Bun.CryptoHasher,
 ): Promise<UnpackResult> {
   const unpacker = new Unpacker(dir, limits)
-  await unpacker.run(stream)
-  return { hash: unpacker.hash(), files: unpacker.files, entries: unpacker.entries }
+  await unpacker.run(stream, tarHasher)
+  return { files: unpacker.files, entries: unpacker.entries }
 }
 
 class Unpacker {
@@ -67,7 +68,6 @@ class Unpacker {
   readonly #links = new Map<string, string>()
   readonly #root: string
   readonly #limits: BundleLimits
-  readonly #hasher = new Bun.CryptoHasher('sha256')
   #bytes = 0
   #contentBytes = 0
   #entries = 0
@@ -77,13 +77,9 @@ class Unpacker {
     this.#limits = limits
   }
 
-  hash(): string {
-    return this.#hasher.digest('hex')
-  }
-
-  async run(stream: AsyncIterable<Uint8Array>): Promise<void> {
+  async run(stream: AsyncIterable<Uint8Array>, hasher?: Bun.CryptoHasher): Promise<void> {
     try {
-      for await (const entry of readTar(this.#hashAndLimit(stream))) await this.#unpackEntry(entry)
+      for await (const entry of readTar(this.#hashAndLimit(stream, hasher))) await this.#unpackEntry(entry)
     } catch (cause) {
       await Promise.allSettled(this.#syncing)
       throw asFndError(cause)
@@ -109,7 +105,7 @@ class Unpacker {
     if (failed !== undefined) throw asFndError(failed.reason)
   }
 
-  async *#hashAndLimit(stream: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *#hashAndLimit(stream: AsyncIterable<Uint8Array>, hasher: Bun.CryptoHasher | undefined): AsyncGenerator<Uint8Array> {
     for await (const chunk of stream) {
       this.#bytes += chunk.length
       if (this.#bytes > this.#limits.bytesMax) {
@@ -117,7 +113,7 @@ class Unpacker {
           detail: `at most ${this.#limits.bytesMax} bytes`,
         })
       }
-      this.#hasher.update(chunk)
+      hasher?.update(chunk)
       // Split up, so that the overhead is checked often however large the input chunks are.
       for (let at = 0; at < chunk.length; at += chunkBytes) {
         yield chunk.subarray(at, at + chunkBytes)
@@ -200,6 +196,7 @@ class Unpacker {
 }
 
 const chunkBytes = 64 * 1024
+const writeBytes = 512 * 1024
 /** Concurrent fsyncs. A disk completes many almost as fast as one. */
 const syncsMax = 32
 
@@ -211,13 +208,19 @@ async function writeEntry(
 ): Promise<FileHandle> {
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW
   const file = await open(path, flags, 0o600)
+  let writing = Promise.resolve()
   try {
-    for await (const chunk of content) {
+    for await (const chunk of joinChunks(content, writeBytes)) {
       hasher.update(chunk)
-      await writeAll(file, chunk)
+      await writing
+      // The next chunk is read and hashed meanwhile, and then reports a failure.
+      writing = writeAll(file, chunk)
+      writing.catch(() => undefined)
     }
+    await writing
     return file
   } catch (cause) {
+    await Promise.allSettled([writing])
     await file.close()
     throw cause
   }

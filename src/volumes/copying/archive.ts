@@ -5,6 +5,7 @@ import { closeSync, lstatSync, openSync, read, readdirSync, readlinkSync, readSy
 import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { FndError } from '../../base/errors.ts'
+import { joinChunks } from '../../base/streams/adapters.ts'
 import { packTar, type TarEntry, type TarHeader } from '../../base/streams/tar.ts'
 
 /** Files are read, and the tar is passed on, in chunks of about this size. */
@@ -90,23 +91,12 @@ async function* readChunks(path: Buffer): AsyncGenerator<Uint8Array> {
   }
 }
 
-/** Joins headers and small files, because each chunk costs both sides a system call. */
 export async function* packEntries(entries: AsyncIterable<TarEntry>): AsyncGenerator<Uint8Array> {
-  let parts: Uint8Array[] = []
-  let bytes = 0
   try {
-    for await (const part of packTar(entries)) {
-      parts.push(part)
-      bytes += part.length
-      if (bytes < chunkBytes) continue
-      yield parts.length === 1 ? part : Buffer.concat(parts)
-      parts = []
-      bytes = 0
-    }
+    yield* joinChunks(packTar(entries), chunkBytes)
   } catch (cause) {
     throw new FndError('volume-failed', { detail: (cause as Error).message, cause })
   }
-  if (bytes > 0) yield Buffer.concat(parts)
 }
 
 /** The tar library takes names as UTF-8, so the bytes of other names go into a PAX field. */
