@@ -1,18 +1,16 @@
-/** The console's list of functions in a new tab, beside a finished page with the same table. */
-import type { BrowserContext } from 'playwright-core'
+/** The console's list of functions, beside a finished page with the same table. */
+import type { Page } from 'playwright-core'
 import { startBrowser } from '../../test/system/clients/browser.ts'
 import { helloSource } from '../fnd.ts'
 import { countText, type Row, type Setting, type Timing, timed } from './setting.ts'
 
-/** The time until the tab shows the text. */
-function visit(context: BrowserContext, url: string, text: string): Timing {
-  return async () => {
-    await using page = await context.newPage()
-    return await timed(async () => {
-      await page.goto(url)
-      await page.getByText(text).first().waitFor()
-    })()
-  }
+/** The time from an empty page until the tab shows the text. */
+function visit(page: Page, url: string, text: string): Timing {
+  const load = timed(async () => {
+    await page.goto(url)
+    await page.getByText(text).first().waitFor()
+  })
+  return () => page.goto('about:blank').then(load)
 }
 
 function tableOf(count: number): string {
@@ -28,8 +26,8 @@ export async function* consoleRows(setting: Setting): AsyncGenerator<Row> {
     await fnd.addCopies(await fnd.deploy('hello', helloSource), count - 1)
     const link = await fnd.api('/fnd/v1/sessions/links', { method: 'POST' })
     const { url } = (await link.json()) as { url: string }
-    const context = await browser.newContext()
-    await visit(context, url, 'Services, functions')()
+    await using page = await browser.newPage()
+    await visit(page, url, 'Services, functions')()
     const headers = { 'content-type': 'text/html' }
     using plain = Bun.serve({
       hostname: '127.0.0.1',
@@ -39,8 +37,8 @@ export async function* consoleRows(setting: Setting): AsyncGenerator<Row> {
     yield {
       name: `console with ${countText(count, 'functions')}`,
       beside: 'a static page',
-      own: visit(context, url.replace(/#.*/, '#/functions'), 'copy-1'),
-      plain: visit(context, plain.url.href, 'copy-1'),
+      own: visit(page, url.replace(/#.*/, '#/functions'), 'copy-1'),
+      plain: visit(page, plain.url.href, 'copy-1'),
     }
   }
 }

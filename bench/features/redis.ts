@@ -68,6 +68,7 @@ export async function* collectionRows(setting: Setting): AsyncGenerator<Row> {
 
 export async function* keyRows(setting: Setting): AsyncGenerator<Row> {
   const urls = await startBoth(setting)
+  let copies = 0
   const value = 'x'.repeat(200)
   for (const count of [1000, 100_000]) {
     const [keys, runsOnce] = [countText(count, 'keys'), count > 1000]
@@ -89,8 +90,10 @@ export async function* keyRows(setting: Setting): AsyncGenerator<Row> {
       beside: 'redis-cli --pipe',
       runsOnce,
       own: async () => {
-        await setting.shell('fnd redis flush shop --yes')
-        return setting.time('fnd redis import shop keys.resp')()
+        // After a flush, the old rows would be deleted during the import.
+        const app = `copy${++copies}`
+        await setting.shell(`fnd apps create ${app}; fnd redis enable ${app}`)
+        return setting.time(`fnd redis import ${app} keys.resp`)()
       },
       plain: async () => {
         await setting.shell(`${cli(urls.plain)} FLUSHALL`)

@@ -9,7 +9,14 @@ import {
 } from '../data/encoding.ts'
 import { fail } from '../data/failure.ts'
 import type { Keyspace } from '../data/keyspace.ts'
-import { everything, positionOf, SortedSet } from '../data/sorted-set.ts'
+import {
+  asEntries,
+  asMembers,
+  everything,
+  type Form,
+  positionOf,
+  SortedSet,
+} from '../data/sorted-set.ts'
 import type { Span } from '../data/spans.ts'
 import { take } from '../data/store.ts'
 import type { EventName } from '../events.ts'
@@ -139,17 +146,19 @@ interface Selection {
   readonly count?: number
 }
 
-function select(db: Keyspace, [key = '', from = '', to = '']: Args, selection: Selection) {
+function select<T>(db: Keyspace, args: Args, selection: Selection, form: Form<T>): T[] {
+  const [key = '', from = '', to = ''] = args
   const { kind, isReverse = false, offset = 0, count = -1 } = selection
   if (kind === 'rank') {
     const [start, stop] = [integer(from), integer(to)]
     const source = openSortedSet(db, key)
-    return source.byRank(...sliceOf(start, stop, source.size), isReverse)
+    return source.byRank(...sliceOf(start, stop, source.size), isReverse, form)
   }
   const spanIn = isReverse ? parseSpan(kind, to, from) : parseSpan(kind, from, to)
   const source = openSortedSet(db, key)
   if (offset < 0 || source.size === 0) return []
-  return source.slice(spanIn(source), { isReverse, offset, count: count < 0 ? Infinity : count })
+  const window = { isReverse, offset, count: count < 0 ? Infinity : count }
+  return source.slice(spanIn(source), window, form)
 }
 
 /** Where `fixed` is missing, options choose the kind and direction. */
@@ -176,8 +185,10 @@ function ranging(fixed?: Selection, isStored = false): Command {
     if (hasScores && kind === 'lex') {
       fail('syntax error, WITHSCORES not supported in combination with BYLEX')
     }
-    const entries = select(db, words.slice(first), { kind, isReverse, offset, count })
-    return isStored ? store(db, words[1], entries, 'zrangestore') : entriesReply(entries, hasScores)
+    const [args, selection] = [words.slice(first), { kind, isReverse, offset, count }]
+    if (!isStored && !hasScores) return select(db, args, selection, asMembers)
+    const entries = select(db, args, selection, asEntries)
+    return isStored ? store(db, words[1], entries, 'zrangestore') : entriesReply(entries, true)
   }
 }
 

@@ -6,7 +6,7 @@
 import type { Bytes } from '../../store/redis/codec.ts'
 import { hashed } from './encoding.ts'
 import { addSpan, covers, type Span, splitSpan, subtractSpan } from './spans.ts'
-import type { Row, Store, Visitor, Window } from './store.ts'
+import type { Row, RowReader, Store, Window } from './store.ts'
 
 /** What these rows need of their key's head. */
 interface Owner {
@@ -77,16 +77,18 @@ export class OrderedRows {
     }
   }
 
-  /** See `Store.visit`. */
-  visit(span: Span, { isReverse, offset, count }: Window, visit: Visitor): void {
+  /** The rows of a window within a span. */
+  slice<T>(span: Span, { isReverse, offset, count }: Window, reader: RowReader<T>): T[] {
     const parts = splitSpan(span, this.head.hidden)
+    const items: T[] = []
     let rows = 0
     for (const part of isReverse ? parts.reverse() : parts) {
-      const left = count - Math.max(0, rows - offset)
-      if (left <= 0) return
-      const window = { isReverse, offset: Math.max(0, offset - rows), count: left }
-      rows += this.store.visit(part.isCovered ? this.interim : this.prefix, part, window, visit)
+      if (items.length >= count) break
+      const window = { isReverse, offset: Math.max(0, offset - rows), count: count - items.length }
+      const prefix = part.isCovered ? this.interim : this.prefix
+      rows += this.store.collect(prefix, part, window, reader, items)
     }
+    return items
   }
 
   *positions(start = '', end = this.end, isReverse = false): Generator<Bytes> {

@@ -3,7 +3,7 @@ import { Dictionary, type Entry, rowValueOf } from './dictionary.ts'
 import { hashed, isLong, shorten } from './encoding.ts'
 import type { OrderedRows } from './ordered-rows.ts'
 import { covers, type Span } from './spans.ts'
-import { type Row, take, type Window } from './store.ts'
+import { type Row, type RowReader, take, type Window } from './store.ts'
 
 /** No score begins with two such bytes. */
 export const everything: Span = { start: '', end: '\xff\xff' }
@@ -13,8 +13,23 @@ export function positionOf(member: Bytes, score: Bytes): Bytes {
   return score + shorten(member)
 }
 
-function entryAt(position: Bytes, longMember: Bytes): Entry {
-  return [longMember || position.slice(8), position.slice(0, 8)]
+/** What a listing gives for each member. */
+export interface Form<T> extends RowReader<T> {
+  ofEntry(entry: Entry): T
+}
+
+const scoreBytes = 8
+
+export const asEntries: Form<Entry> = {
+  cut: 0,
+  read: (position, long) => [long || position.slice(scoreBytes), position.slice(0, scoreBytes)],
+  ofEntry: entry => entry,
+}
+
+export const asMembers: Form<Bytes> = {
+  cut: scoreBytes,
+  read: (short, long) => long || short,
+  ofEntry: entry => entry[0],
 }
 
 /** A dictionary whose values are sortable scores. A large one also has rows in their order. */
@@ -60,7 +75,7 @@ export class SortedSet extends Dictionary {
   *between({ start, end }: Span, isReverse = false): Generator<Entry> {
     if (!this.inline) {
       for (const [position, long] of this.order.range(start, end, isReverse)) {
-        yield entryAt(position, long)
+        yield asEntries.read(position, long)
       }
       return
     }
@@ -73,12 +88,10 @@ export class SortedSet extends Dictionary {
     for (const [, entry] of found) yield entry
   }
 
-  /** The entries of a window within a span. */
-  slice(span: Span, window: Window): Entry[] {
-    if (this.inline) return take(this.between(span, window.isReverse), window.count, window.offset)
-    const entries: Entry[] = []
-    this.order.visit(span, window, (position, long) => entries.push(entryAt(position, long)))
-    return entries
+  /** The members of a window within a span. */
+  slice<T>(span: Span, window: Window, form: Form<T>): T[] {
+    if (!this.inline) return this.order.slice(span, window, form)
+    return take(this.between(span, window.isReverse), window.count, window.offset).map(form.ofEntry)
   }
 
   /** Where scores differ, a range of names is the first run of members within it, as in Redis. */
@@ -102,10 +115,11 @@ export class SortedSet extends Dictionary {
   }
 
   /** Walks from the nearer end. The range must lie within the set. */
-  byRank(offset: number, count: number, isReverse: boolean): Entry[] {
+  byRank<T>(offset: number, count: number, isReverse: boolean, form: Form<T>): T[] {
     const fromOtherEnd = this.size - offset - count
-    if (offset <= fromOtherEnd) return this.slice(everything, { isReverse, offset, count })
-    return this.slice(everything, { isReverse: !isReverse, offset: fromOtherEnd, count }).reverse()
+    if (offset <= fromOtherEnd) return this.slice(everything, { isReverse, offset, count }, form)
+    const window = { isReverse: !isReverse, offset: fromOtherEnd, count }
+    return this.slice(everything, window, form).reverse()
   }
 
   private get mostDeleted(): number {
@@ -127,7 +141,7 @@ export class SortedSet extends Dictionary {
       const start = offset === 0 ? everything.start : `${order.positionAt(offset - 1)}\0`
       const end = offset + count === size ? everything.end : order.positionAt(offset + count)
       this.removeMany({ start, end }, count)
-    } else for (const [member] of this.byRank(offset, count, false)) this.delete(member)
+    } else for (const member of this.byRank(offset, count, false, asMembers)) this.delete(member)
   }
 
   pop(count: number, isMax: boolean): Entry[] {

@@ -1,5 +1,5 @@
 import type { Bytes } from '../../store/redis/codec.ts'
-import type { RowCursor, Rows } from '../types.ts'
+import type { Rows } from '../types.ts'
 import { after, readUint, uint32 } from './encoding.ts'
 import { Abort } from './failure.ts'
 import type { Span } from './spans.ts'
@@ -14,7 +14,11 @@ export interface Window {
   readonly count: number
 }
 
-export type Visitor = (key: Bytes, value: Bytes) => void
+/** Makes an item of a row, whose key comes without its first `cut` bytes. */
+export interface RowReader<T> {
+  readonly cut: number
+  read(key: Bytes, value: Bytes): T
+}
 
 const mebibyte = 2 ** 20
 /** A row travels in one log entry, of at most 8 MiB. Only the entry of a stream can be larger. */
@@ -107,7 +111,9 @@ export class Store {
   /** The rows under `prefix` with `start <= key < end`. All keys are without the prefix. */
   *range(prefix: Bytes, start = '', end?: Bytes, isReverse = false): Generator<Row> {
     if (end !== undefined && start >= end) return
-    for (const cursor = this.open(prefix, start, end, isReverse); cursor.next();) {
+    const last = end === undefined ? after(prefix) : prefix + end
+    const cursor = this.rows.range(prefix + start, last, isReverse, prefix.length)
+    while (cursor.next()) {
       const { key, value } = cursor
       this.charge(1, prefix.length + key.length + value.length)
       yield [key, value]
@@ -115,12 +121,13 @@ export class Store {
   }
 
   /**
-   * Like `range`, but faster for many rows: it passes `offset` rows unread, and then visits up to
-   * `count`. Returns how many rows it has passed or visited.
+   * Like `range`, but faster for many rows: it passes `offset` rows unread, and adds up to `count`
+   * to `items`. Returns how many rows it has passed or added.
    */
-  visit(prefix: Bytes, { start, end }: Span, window: Window, visit: Visitor): number {
+  collect<T>(prefix: Bytes, span: Span, window: Window, reader: RowReader<T>, items: T[]): number {
     const { isReverse, offset, count } = window
-    const cursor = this.open(prefix, start, end, isReverse)
+    const cut = prefix.length + reader.cut
+    const cursor = this.rows.range(prefix + span.start, prefix + span.end, isReverse, cut)
     let rows = 0
     while (rows < offset) {
       const skipped = cursor.skip(Math.min(offset - rows, mostSkippedAtOnce))
@@ -130,15 +137,10 @@ export class Store {
     }
     for (; rows < offset + count && cursor.next(); rows++) {
       const { key, value } = cursor
-      this.charge(1, prefix.length + key.length + value.length)
-      visit(key, value)
+      this.charge(1, cut + key.length + value.length)
+      items.push(reader.read(key, value))
     }
     return rows
-  }
-
-  private open(prefix: Bytes, start: Bytes, end: Bytes | undefined, isReverse: boolean): RowCursor {
-    const last = end === undefined ? after(prefix) : prefix + end
-    return this.rows.range(prefix + start, last, isReverse, prefix.length)
   }
 
   /**

@@ -79,7 +79,8 @@ class Unpacker {
 
   async run(stream: AsyncIterable<Uint8Array>, hasher?: Bun.CryptoHasher): Promise<void> {
     try {
-      for await (const entry of readTar(this.#hashAndLimit(stream, hasher))) await this.#unpackEntry(entry)
+      for await (const entry of readTar(this.#hashAndLimit(stream, hasher)))
+        await this.#unpackEntry(entry)
     } catch (cause) {
       await Promise.allSettled(this.#syncing)
       throw asFndError(cause)
@@ -105,7 +106,10 @@ class Unpacker {
     if (failed !== undefined) throw asFndError(failed.reason)
   }
 
-  async *#hashAndLimit(stream: AsyncIterable<Uint8Array>, hasher: Bun.CryptoHasher | undefined): AsyncGenerator<Uint8Array> {
+  async *#hashAndLimit(
+    stream: AsyncIterable<Uint8Array>,
+    hasher: Bun.CryptoHasher | undefined,
+  ): AsyncGenerator<Uint8Array> {
     for await (const chunk of stream) {
       this.#bytes += chunk.length
       if (this.#bytes > this.#limits.bytesMax) {

@@ -113,6 +113,9 @@ class MergedCursor implements RowCursor {
   readonly #hasDeletions: boolean
   /** The key in `skips`, while only deleted rows have been met on disk. */
   #bound: Bytes | undefined
+  /** The walk from which the next `#undisturbed` rows come. */
+  #current: Walk<KeySlice>
+  #undisturbed = 0
 
   constructor(sources: Sources, start: Bytes, end: Bytes, isReverse: boolean, cut: number) {
     const { changes, runs, skips } = sources
@@ -129,23 +132,31 @@ class MergedCursor implements RowCursor {
     }
     const firstLive = (from: Bytes, to: Bytes) => changes.liveKeys.first(from, to, isReverse)
     this.#live = new Walk(firstLive, start, end, isReverse)
+    this.#current = this.#live
     this.#stored = isReverse
       ? new Walk(firstStored, start, skip ?? end, true)
       : new Walk(firstStored, skip ?? start, end, false)
   }
 
   next(): boolean {
-    const walk = this.#leading()
-    if (walk === undefined) return false
-    const key = walk.peek() as Bytes
+    if (this.#undisturbed === 0) {
+      const leading = this.#leading()
+      if (leading === undefined) return false
+      this.#current = leading
+      this.#undisturbed = this.#undisturbedCount(leading)
+    }
+    const walk = this.#current
+    const key = (walk.slice as KeySlice).keys[walk.at] as Bytes
     this.key = key.slice(this.#cut)
     this.value = walk === this.#live ? this.#sources.changes.liveValue(key) : this.#storedValue()
     walk.pass(1)
+    this.#undisturbed -= 1
     return true
   }
 
   skip(count: number): number {
     let left = count
+    this.#undisturbed = 0
     for (let walk = this.#leading(); walk !== undefined && left > 0; walk = this.#leading()) {
       const passed = Math.min(left, this.#undisturbedCount(walk))
       walk.pass(passed)
