@@ -32,7 +32,8 @@ export class Input {
   }
 
   byte(): number {
-    return this.take(1).readUInt8()
+    this.meter.charge(0.1, 1)
+    return this.bytes[this.at++] ?? failFormat()
   }
 
   private int(length: number): Bytes {

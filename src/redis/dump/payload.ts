@@ -38,25 +38,25 @@ function plain(type: PlainValue['type'], items: Bytes[]): PlainValue {
   return type === 'zset' && items.some(isBadScore) ? failFormat() : { type, items }
 }
 
-function readValue(input: Input): Value {
-  const many = (type: PlainValue['type'], read: () => Bytes | Bytes[]) =>
-    plain(type, input.list(read).flat())
-  const readers: Record<number, () => Value> = {
-    0: () => plain('string', [input.string()]),
-    1: () => many('list', () => input.string()),
-    2: () => many('set', () => input.string()),
-    4: () => many('hash', () => [input.string(), input.string()]),
-    5: () => many('zset', () => [input.string(), String(input.take(8).readDoubleLE())]),
-    11: () => plain('set', input.intset()),
-    15: () => readStream(input, 1),
-    16: () => plain('hash', input.listpack()),
-    17: () => plain('zset', input.listpack()),
-    18: () => many('list', () => (input.length() === 1 ? input.string() : input.listpack())),
-    19: () => readStream(input, 2),
-    20: () => plain('set', input.listpack()),
-    21: () => readStream(input, 3),
-  }
-  return readers[input.byte()]?.() ?? failFormat()
+function many(input: Input, type: PlainValue['type'], read: () => Bytes | Bytes[]): PlainValue {
+  return plain(type, input.list(read).flat())
+}
+
+/** By the tag of the type. */
+const readers: Readonly<Record<number, (input: Input) => Value>> = {
+    0: input => plain('string', [input.string()]),
+    1: input => many(input, 'list', () => input.string()),
+    2: input => many(input, 'set', () => input.string()),
+    4: input => many(input, 'hash', () => [input.string(), input.string()]),
+    5: input => many(input, 'zset', () => [input.string(), String(input.take(8).readDoubleLE())]),
+    11: input => plain('set', input.intset()),
+    15: input => readStream(input, 1),
+    16: input => plain('hash', input.listpack()),
+    17: input => plain('zset', input.listpack()),
+    18: input => many(input, 'list', () => (input.length() === 1 ? input.string() : input.listpack())),
+    19: input => readStream(input, 2),
+    20: input => plain('set', input.listpack()),
+    21: input => readStream(input, 3),
 }
 
 /** Throws `CommandError`. */
@@ -67,5 +67,6 @@ export function decodePayload(payload: Bytes, meter: Meter): Value {
   if (!isKnown || checksum(payload.slice(0, -8)) !== payload.slice(-8)) {
     fail('DUMP payload version or checksum are wrong')
   }
-  return readValue(new Input(meter, Buffer.from(payload.slice(0, -10), 'latin1')))
+  const input = new Input(meter, Buffer.from(payload.slice(0, -10), 'latin1'))
+  return readers[input.byte()]?.(input) ?? failFormat()
 }

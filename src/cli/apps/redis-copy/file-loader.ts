@@ -84,6 +84,8 @@ export class FileLoader {
   readonly #options: Omit<CopyOptions, 'source'>
   readonly #small: SmallRecord[] = []
   #smallBytes = 0
+  /** The next small keys are read while the app stores the last ones. */
+  #sending = Promise.resolve()
   #build: Build | undefined
 
   constructor(source: FileSource, options: Omit<CopyOptions, 'source'>, counts: Counts) {
@@ -99,8 +101,10 @@ export class FileLoader {
         else if (record.kind === 'part') await this.#addPart(record.copy, record.command)
         else if (this.#build !== undefined) await this.#finish(this.#build)
       }
+      await this.#sending
       await this.#sendSmall()
     } finally {
+      await Promise.allSettled([this.#sending])
       const copy = this.#build?.record.copy
       // If this fails too, the first error matters more, and the temporary key expires.
       if (copy !== undefined) await this.#options.target([['UNLINK', copy]]).catch(() => undefined)
@@ -111,7 +115,11 @@ export class FileLoader {
     if (!this.#source.matches(record.key)) return
     this.#small.push(record)
     this.#smallBytes += sizeOf([record.key, record.payload])
-    if (this.#smallBytes >= batchBytes) await this.#sendSmall()
+    if (this.#smallBytes < batchBytes) return
+    await this.#sending
+    this.#sending = this.#sendSmall()
+    // A failure is thrown before the next request.
+    this.#sending.catch(() => undefined)
   }
 
   async #sendSmall(): Promise<void> {
@@ -132,6 +140,7 @@ export class FileLoader {
   async #addPart(copy: Bytes, command: Args): Promise<void> {
     const record = this.#source.largeKeys.get(copy)
     if (record === undefined) return
+    await this.#sending
     this.#build ??= await this.#begin(record)
     const build = this.#build
     if (build.state === 'skipped') return
