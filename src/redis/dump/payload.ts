@@ -44,19 +44,20 @@ function many(input: Input, type: PlainValue['type'], read: () => Bytes | Bytes[
 
 /** By the tag of the type. */
 const readers: Readonly<Record<number, (input: Input) => Value>> = {
-    0: input => plain('string', [input.string()]),
-    1: input => many(input, 'list', () => input.string()),
-    2: input => many(input, 'set', () => input.string()),
-    4: input => many(input, 'hash', () => [input.string(), input.string()]),
-    5: input => many(input, 'zset', () => [input.string(), String(input.take(8).readDoubleLE())]),
-    11: input => plain('set', input.intset()),
-    15: input => readStream(input, 1),
-    16: input => plain('hash', input.listpack()),
-    17: input => plain('zset', input.listpack()),
-    18: input => many(input, 'list', () => (input.length() === 1 ? input.string() : input.listpack())),
-    19: input => readStream(input, 2),
-    20: input => plain('set', input.listpack()),
-    21: input => readStream(input, 3),
+  0: input => plain('string', [input.string()]),
+  1: input => many(input, 'list', () => input.string()),
+  2: input => many(input, 'set', () => input.string()),
+  4: input => many(input, 'hash', () => [input.string(), input.string()]),
+  5: input => many(input, 'zset', () => [input.string(), String(input.take(8).readDoubleLE())]),
+  11: input => plain('set', input.intset()),
+  15: input => readStream(input, 1),
+  16: input => plain('hash', input.listpack()),
+  17: input => plain('zset', input.listpack()),
+  18: input =>
+    many(input, 'list', () => (input.length() === 1 ? input.string() : input.listpack())),
+  19: input => readStream(input, 2),
+  20: input => plain('set', input.listpack()),
+  21: input => readStream(input, 3),
 }
 
 /** Throws `CommandError`. */

@@ -1,7 +1,7 @@
 /**
- * Unpacks a bundle's tar into an empty directory, and hashes each file. The archive is untrusted: only
- * regular files, directories and links below the root are created, each once, with fixed modes.
- * Everything is durable when this returns.
+ * Unpacks a bundle's tar into an empty directory, and hashes each file. The archive is untrusted:
+ * only regular files, directories and links below the root are created, each once, with fixed
+ * modes. Everything is durable when this returns.
  */
 
 import { constants } from 'node:fs'
