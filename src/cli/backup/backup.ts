@@ -1,7 +1,6 @@
 import {
   closeSync,
   existsSync,
-  fdatasync,
   fsyncSync,
   openSync,
   renameSync,
@@ -10,15 +9,11 @@ import {
   writeSync,
 } from 'node:fs'
 import { dirname } from 'node:path'
-import { promisify } from 'node:util'
 import { CliError } from '../../base/cli-error.ts'
 import { ignoreCodes } from '../../base/errors.ts'
 import { fsyncDirSync } from '../../base/files/fsync.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import type { CliCommand, Session } from '../session.ts'
-
-/** The disk writes this much while the next part arrives, instead of everything at the end. */
-const flushEveryBytes = 64 * 2 ** 20
 
 export function addBackup(program: CliCommand): void {
   program
@@ -116,38 +111,21 @@ async function save(session: Session, response: Response, path: string): Promise
   const file = await createDraft(draft, response)
   let bytes = 0
   let isSaved = false
-  let flushing = Promise.resolve()
-  let flushedBytes = 0
   try {
     for await (const chunk of chunksOf(response)) {
       writeAll(file, chunk, draft)
       bytes += chunk.length
       session.terminal.progress(`${bytes} bytes`)
-      if (bytes - flushedBytes < flushEveryBytes) continue
-      flushedBytes = bytes
-      await flushing
-      flushing = flushMeanwhile(file, draft)
     }
-    await flushing
     catchDiskFull(draft, () => fsyncSync(file))
     renameSync(draft, path)
     isSaved = true
   } finally {
-    await Promise.allSettled([flushing])
     closeSync(file)
     if (!isSaved) rmSync(draft, { force: true })
   }
   fsyncDirSync(dirname(path))
   return bytes
-}
-
-/** The result must be awaited later, because the kernel reports a failed write only once. */
-function flushMeanwhile(file: number, path: string): Promise<void> {
-  const flushed = promisify(fdatasync)(file).catch(cause => {
-    throw explainFullDisk(path, cause)
-  })
-  flushed.catch(() => undefined)
-  return flushed
 }
 
 async function createDraft(path: string, response: Response): Promise<number> {
@@ -180,17 +158,13 @@ function catchDiskFull<T>(path: string, write: () => T): T {
   try {
     return write()
   } catch (cause) {
-    throw explainFullDisk(path, cause)
+    const { code } = cause as NodeJS.ErrnoException
+    if (code !== 'ENOSPC' && code !== 'EDQUOT') throw cause
+    throw new CliError('failed', `no space is left for ${path}; the partial file was removed`, {
+      hint: 'name a file on another disk',
+      cause,
+    })
   }
-}
-
-function explainFullDisk(path: string, cause: unknown): unknown {
-  const { code } = cause as NodeJS.ErrnoException
-  if (code !== 'ENOSPC' && code !== 'EDQUOT') return cause
-  return new CliError('failed', `no space is left for ${path}; the partial file was removed`, {
-    hint: 'name a file on another disk',
-    cause,
-  })
 }
 
 async function* chunksOf(response: Response): AsyncGenerator<Uint8Array> {
