@@ -36,7 +36,9 @@ export async function startNginx(
   dir: string,
   servers: string | readonly string[],
   path = '',
+  isForWebSockets = false,
 ): Promise<Nginx> {
+  const connection = isForWebSockets ? 'upgrade; proxy_set_header Upgrade websocket' : '""'
   const upstream =
     typeof servers === 'string'
       ? `server ${servers};`
@@ -55,7 +57,8 @@ export async function startNginx(
     server {
       listen 127.0.0.1:${nginxPort} backlog=4096;
       location / {
-        proxy_pass http://hello${path}; proxy_http_version 1.1; proxy_set_header Connection "";
+        proxy_pass http://hello${path}; proxy_http_version 1.1;
+        proxy_set_header Connection ${connection};
       }
     }
   }

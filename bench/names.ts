@@ -14,6 +14,7 @@ export const benchmarks: Readonly<Record<string, string>> = {
   features: 'everyday features on one node, each beside its plain alternative',
   flush: 'the ways to flush a write to the disk',
   forward: 'calls that are forwarded to another node',
+  handlers: 'functions on Node, a Lambda handler with default settings, and WebSockets',
   heartbeat: 'gaps between heartbeats under load',
   hot: 'calls to a running function, against Bun and Node behind nginx, and workerd',
   https: 'HTTPS and HTTP/2, against nginx and Caddy',
