@@ -110,7 +110,7 @@ function faultOf(outcome: Outcome, seen: Seen, before: readonly Seen[], now: rea
   return isOld && replaced?.includes(service) ? 'was not restarted' : undefined
 }
 
-function compareFiles({ model }: Outcome, seen: Seen): Difference[] {
+function compareFiles({ model, refreshed }: Outcome, seen: Seen): Difference[] {
   const { app, data, workload, leftOver, fallback } = model
   const { service, names } = seen
   const numbersOf = (prefix: string) =>
@@ -122,7 +122,7 @@ function compareFiles({ model }: Outcome, seen: Seen): Difference[] {
   if (workload !== 'compose') return []
   // A service that has started with the files of a failed deploy keeps running.
   const mayBeStale = service === leftOver || (service !== 'web' && fallback !== undefined)
-  const atStart = mayBeStale ? app.files : seen.filesAtStart
+  const atStart = mayBeStale && service !== refreshed ? app.files : seen.filesAtStart
   return [
     ...expectEqual('data', `the uploads that ${service} sees`, numbersOf('upload-'), data.uploads),
     ...expectEqual('files', `the version of the folder in ${service}`, seen.files, app.files),

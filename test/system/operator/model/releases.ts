@@ -51,7 +51,10 @@ export function deploy(model: Model, action: Deploy): Outcome[] {
   const { isDone, hasJob } = runStages(model, action)
   const kept = keptSince(before, model.app)
   const codes: Outcome['codes'] = [action.interrupt ? 'any' : isDone ? 0 : 1]
-  const outcome = { model, codes, kept, jobs: hasJob ? [action.source.web] : [] }
+  const { web, helper, files } = action.source
+  const isRefreshed = action.interrupt?.at === 'job' && before.services[helper]?.files !== files
+  const refreshed = isRefreshed ? helper : undefined
+  const outcome = { model, codes, kept, jobs: hasJob ? [web] : [], refreshed }
   if (isDone) {
     model.deploys += 1
     save(model).waitsFor = untriedSince(before, model)

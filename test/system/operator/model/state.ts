@@ -86,6 +86,8 @@ export interface Outcome {
   /** These services have new processes afterwards, and those the same ones. */
   replaced?: string[]
   kept?: string[]
+  /** A service that an interrupted job's deploy restarts, if it has started with other files. */
+  refreshed?: string | undefined
   home?: { service: string; node: number }
 }
 
