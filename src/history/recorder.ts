@@ -13,6 +13,7 @@ import { retryableElsewhere } from '../lb/placed-call.ts'
 import type { Exceptions } from '../logs/exceptions/exceptions.ts'
 import { transientRefusals } from '../queue/attempt.ts'
 import type { FnRoute } from '../store/state/state.ts'
+import type { FailingServices } from './failing-services.ts'
 import type { LocalHistory } from './local.ts'
 import type { Tally } from './tally.ts'
 
@@ -21,6 +22,7 @@ export interface RecorderDeps {
   readonly exceptions: Pick<Exceptions, 'lookupFor'>
   readonly clock: Pick<Clock, 'nowMs'>
   readonly versionOf: (route: FnRoute) => number | undefined
+  readonly failing: Pick<FailingServices, 'count'>
   readonly onError: (fnId: string) => void
 }
 
@@ -78,6 +80,9 @@ export class Recorder implements CallObserver {
     if (startMs > 0) tally.coldStarts += 1
     const error = errorOf(call.status, outcome)
     if (error !== undefined) this.#countError(tally, spec.fnId, error, call)
+    // The queue repeats its attempts, and reports their failures itself.
+    const isResponse = call.request.attempt === undefined && outcome !== 'client-gone'
+    if (spec.isService && isResponse) this.#deps.failing.count(spec, error !== undefined)
     this.#countAttempt(call, -1)
   }
 

@@ -49,17 +49,24 @@ export function fnReportApi(deps: AdminDeps & { readonly reports: NodeReports })
   }
 }
 
-/** The text of a warning may name any app. */
-function withCodesOnly(status: ClusterStatus): ClusterStatus {
+/** These are about the one service or function that their subject names. */
+const codesOfOneFn = ['service-errors', 'rollout-failed']
+
+/** The text of any other warning may name any app. */
+function limitedTo(status: ClusterStatus, fnPrefix: string): ClusterStatus {
+  const own = status.warnings.filter(
+    ({ code, subject }) => codesOfOneFn.includes(code) && subject?.startsWith(fnPrefix),
+  )
+  const others = status.warnings.filter(one => !own.includes(one))
   const [message, hint] = ['details are hidden', 'use a token that is not limited to an app']
-  const byCode = new Map(status.warnings.map(({ code, expected }) => [code, expected]))
+  const byCode = new Map(others.map(({ code, expected }) => [code, expected]))
   const warnings = Array.from(byCode, ([code, expected]) => ({
     code,
     message,
     hint,
     ...(expected && { expected }),
   }))
-  return { ...status, warnings }
+  return { ...status, warnings: [...own, ...warnings] }
 }
 
 /** Reports on this node, which need no quorum. */
@@ -72,13 +79,13 @@ export function nodeApi(
       const status: FullStatus = await (reports.cluster?.(query.check === 'true') ??
         cluster.status())
       const node = { ...reports.status(), services: status.services }
-      const { appId } = deps.guard.adminRequestOf(request)
+      const { appId, app } = deps.guard.adminRequestOf(request)
       if (appId === undefined) return jsonResponse({ ...node, cluster: clusterToWire(status) })
       return jsonResponse({
         ...node,
         redis: undefined,
         services: status.services?.filter(one => one.app_id === appId),
-        cluster: clusterToWire(withCodesOnly(status)),
+        cluster: clusterToWire(limitedTo(status, `${app}/`)),
       })
     },
     'GET /fnd/v1/doctor': async () => jsonResponse(await reports.doctor()),

@@ -27,6 +27,11 @@ const apps = {
       'A service is [down, crashing or unhealthy](../topics/services.md#states). It changes the exit code only with `--strict`.',
     remedy: 'Follow the reason, and read `fnd logs`.',
   },
+  'service-errors': {
+    meaning:
+      'A service has responded to [most of its recent requests](../topics/monitoring.md#services-that-respond-with-errors) with 5xx. It changes the exit code only with `--strict`.',
+    remedy: 'Read `fnd logs`, and undo the last change if that is the cause.',
+  },
   'rollout-failed': {
     meaning:
       'A change of a function does not start, and its old version serves. It changes the exit code only with `--strict`.',

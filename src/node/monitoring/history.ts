@@ -9,6 +9,7 @@ import type { Config } from '../../config/config.ts'
 import { DiskSpace, freeBytesFor } from '../../health/disk.ts'
 import { readBacklogs } from '../../history/backlogs.ts'
 import { ClusterHistory } from '../../history/cluster.ts'
+import { FailingServices } from '../../history/failing-services.ts'
 import { LocalHistory } from '../../history/local.ts'
 import { Recorder } from '../../history/recorder.ts'
 import { HistoryThread } from '../../history/thread-client.ts'
@@ -51,7 +52,10 @@ export function openHistory(deps: HistoryNodeDeps, exceptions: Exceptions): Hist
     hasFn: fnId => routes.fnById(fnId) !== undefined,
     existingIds: () => new Set([...routes.all()].flatMap(({ app, fn }) => [app.id, fn.id])),
   })
-  routes.onChange(({ after }) => {
+  const failing = new FailingServices(clock)
+  cluster.problems.addForCluster(() => failing.warnings())
+  routes.onChange(({ before, after }) => {
+    if (before !== undefined) failing.forget(before.fn.id)
     if (after === undefined) local.onFnDeleted()
   })
   const tallyOf = (fnId: string) => {
@@ -61,6 +65,7 @@ export function openHistory(deps: HistoryNodeDeps, exceptions: Exceptions): Hist
   const recorder = new Recorder({
     history: local,
     exceptions,
+    failing,
     clock,
     versionOf: route => versions.numberOf(route),
     onError(fnId) {
