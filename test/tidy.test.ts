@@ -79,6 +79,18 @@ const consoleHelpers = [
   'src/volumes/messages/snapshot-list.ts',
   'src/model/services/state.ts',
   'src/wire/client.ts',
+  // The console follows a change to its outcome with the code of the command line.
+  'src/base/cli-error.ts',
+  'src/base/shape.ts',
+  'src/cli/checks/app-check.ts',
+  'src/cli/checks/follower.ts',
+  'src/cli/checks/regressions.ts',
+  'src/cli/checks/still-current.ts',
+  'src/cli/output/start-text.ts',
+  'src/cli/rollouts.ts',
+  'src/cli/service-states.ts',
+  'src/model/services/start-failure.ts',
+  'src/model/warnings/notices.ts',
 ]
 
 /** The only readers of the environment. The runtime's is part of the function contract. */
@@ -173,14 +185,18 @@ describe('imports', () => {
     expect(packages).toEqual(['commander'])
   })
 
-  test('the console imports only pure helpers and the types of routes from the rest of src', () => {
+  test('the console imports only portable helpers and the types of routes', () => {
     const isOwn = (path: string) => path.startsWith('src/console/')
     const isWireType = ({ from, isTypeOnly }: Import) => isTypeOnly && from.startsWith('src/wire/')
     const usedBy = (path: string) => importsOf(path).filter(one => !isWireType(one))
     const used = sources.filter(isOwn).flatMap(path => usedBy(path).map(({ from }) => from))
-    const foreign = new Set(used.filter(from => from.startsWith('src/') && !isOwn(from)))
+    const usedByHelpers = consoleHelpers.flatMap(usedBy).filter(one => !one.isTypeOnly)
+    const foreign = new Set([
+      ...used.filter(from => from.startsWith('src/') && !isOwn(from)),
+      ...usedByHelpers.map(({ from }) => from),
+    ])
     expect([...foreign].sort()).toEqual(consoleHelpers.toSorted())
-    expect(consoleHelpers.flatMap(usedBy)).toEqual([])
+    expect(consoleHelpers.filter(path => /\b(Bun|process)\./.test(codeOf(path)))).toEqual([])
   })
 
   test('the folders of the console import only from those before them', () => {

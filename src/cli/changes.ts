@@ -4,17 +4,10 @@
  */
 import type { InputOf } from '../wire/client.ts'
 import type { ResultOf, RouteKey } from '../wire/routes.ts'
-import { prepareAppCheck } from './checks/app-check.ts'
+import { appIdOf, prepareAppCheck } from './checks/app-check.ts'
 import type { RouteResponse } from './client.ts'
-import { followRollouts, type StartedRollouts } from './rollouts.ts'
+import { type Change, followRollouts, readChange } from './rollouts.ts'
 import type { Session } from './session.ts'
-
-/** What a stored change has set off. */
-export interface Change {
-  /** The ids of the services whose states show its result. */
-  readonly changed: readonly string[]
-  readonly rollouts: StartedRollouts | undefined
-}
 
 export const unansweredText =
   'the server has not responded yet; fnd audit shows whether it made the change'
@@ -30,16 +23,7 @@ export async function sendChange<Key extends RouteKey>(
   const sentMs = performance.now()
   const options = { ...input, headers: { prefer: 'respond-async' } }
   const response = await client.open(key, ...([options] as never))
-  const { headers } = response
-  const path = headers.get('fnd-rollout-path')
-  const id = headers.get('fnd-rollout-id') ?? undefined
-  const fnId = 'fn_id' in input ? String(input.fn_id) : undefined
-  const earlierFnIds = headers.get('fnd-rollout-earlier-fns')?.split(',')
-  return {
-    response,
-    changed: headers.get('fnd-changed-fns')?.split(',') ?? [],
-    rollouts: path?.startsWith('/fnd/v1/') ? { path, id, sentMs, fnId, earlierFnIds } : undefined,
-  }
+  return { response, ...readChange(response.headers, input, sentMs) }
 }
 
 /** For one of several changes. Throws `CliError` if it is refused, or if a rollout fails. */
@@ -64,12 +48,6 @@ export async function changeAndWait<Key extends RouteKey>(
   const { result, changed, rollouts } = await changeAndFollow(session, key, input)
   if (changed.length > 0 || rollouts !== undefined) await checkApp(changed, 'stored')
   return result
-}
-
-async function appIdOf({ client }: Session, input: object): Promise<string | undefined> {
-  if ('app_id' in input) return String(input.app_id)
-  if (!('fn_id' in input)) return undefined
-  return (await client.request('GET /v2/fns/:fn_id', { fn_id: String(input.fn_id) })).app_id
 }
 
 /** Stops or starts the functions in this order. Returns the ids to check afterwards. */

@@ -5,9 +5,8 @@ import { shellWord } from '../base/shell-word.ts'
 import { commandWaitText } from '../model/deploys/rollout-text.ts'
 import { brokenRootHintFor } from '../model/services/start-failure.ts'
 import type { RolloutList, RolloutStatus, RootError } from '../wire/versions.ts'
-import type { FndClient } from './client.ts'
-import { reportOf, rootWarning, runOnceHint } from './deploy/commit/start-failure.ts'
-import type { Session } from './session.ts'
+import { type Follower, type FollowingClient, sleep } from './checks/follower.ts'
+import { reportOf, rootWarning, runOnceHint } from './output/start-text.ts'
 
 /** The rollouts that one change has started. */
 export interface StartedRollouts {
@@ -23,6 +22,25 @@ export interface StartedRollouts {
   readonly fnId?: string | undefined
   /** The functions whose rollouts an earlier change has started, and on which this one depends. */
   readonly earlierFnIds?: readonly string[] | undefined
+}
+
+/** What a stored change has set off. */
+export interface Change {
+  /** The ids of the services whose states show its result. */
+  readonly changed: readonly string[]
+  readonly rollouts: StartedRollouts | undefined
+}
+
+/** Reads the headers of the response to a change that was sent at `sentMs` with this input. */
+export function readChange(headers: Headers, input: object, sentMs: number): Change {
+  const path = headers.get('fnd-rollout-path')
+  const id = headers.get('fnd-rollout-id') ?? undefined
+  const fnId = 'fn_id' in input ? String(input.fn_id) : undefined
+  const earlierFnIds = headers.get('fnd-rollout-earlier-fns')?.split(',')
+  return {
+    changed: headers.get('fnd-changed-fns')?.split(',') ?? [],
+    rollouts: path?.startsWith('/fnd/v1/') ? { path, id, sentMs, fnId, earlierFnIds } : undefined,
+  }
 }
 
 interface FailedRollout extends RolloutStatus {
@@ -48,7 +66,7 @@ const decisionMsMax = 5000
  * `warnedFnIds` respond with 5xx.
  */
 export async function followRollouts(
-  session: Session,
+  session: Follower,
   started: StartedRollouts | undefined,
   warnedFnIds: readonly string[] = [],
 ): Promise<void> {
@@ -76,7 +94,7 @@ function failsChange(rollout: FailedRollout, started: StartedRollouts): boolean 
 
 /** Shows the progress until the rollouts have ended. */
 export async function waitForRollouts(
-  { client, terminal, flags }: Session,
+  { client, terminal, flags }: Follower,
   { path, id, sentMs }: StartedRollouts,
 ): Promise<EndedRollouts> {
   const startedMs = performance.now()
@@ -86,7 +104,7 @@ export async function waitForRollouts(
   const isSuperseded = (one: RolloutStatus) =>
     own.has(one.fn_id) && typeof one.id === 'string' && one.id !== id
   let items: readonly RolloutStatus[] = []
-  using _ = terminal.interrupts.explain(() => interruptionOf(items))
+  using _ = terminal.interrupts?.explain(() => interruptionOf(items))
   for (;;) {
     const list = await poll(client, path)
     items = list.items
@@ -109,7 +127,7 @@ export async function waitForRollouts(
         ),
       }
     }
-    await Bun.sleep(Math.min(pollMsMax, 20 + passedMs / 10))
+    await sleep(Math.min(pollMsMax, 20 + passedMs / 10))
   }
 }
 
@@ -118,7 +136,7 @@ export async function waitForRollouts(
  * the server cannot say, because that must not hide the result.
  */
 export async function findRollout(
-  client: FndClient,
+  client: FollowingClient,
   fn_id: string,
 ): Promise<RolloutStatus | undefined> {
   try {
@@ -132,14 +150,14 @@ export async function findRollout(
 
 /** For a start that may have failed in a rollout which this client has not followed. */
 export async function withRolloutFailure(
-  client: FndClient,
+  client: FollowingClient,
   fnId: string,
   error: CliError,
 ): Promise<CliError> {
   const untilMs = performance.now() + decisionMsMax
   let rollout = await findRollout(client, fnId)
   while (rollout?.state === 'running' && performance.now() < untilMs) {
-    await Bun.sleep(pollMsMax)
+    await sleep(pollMsMax)
     rollout = await findRollout(client, fnId)
   }
   if (rollout?.state !== 'failed') return error
@@ -187,8 +205,8 @@ function interruptionOf(items: readonly RolloutStatus[]): string {
   ].join('\n')
 }
 
-async function poll(client: FndClient, path: string): Promise<RolloutList> {
-  for (const untilMs = performance.now() + outageMsMax; ; await Bun.sleep(pollMsMax)) {
+async function poll(client: FollowingClient, path: string): Promise<RolloutList> {
+  for (const untilMs = performance.now() + outageMsMax; ; await sleep(pollMsMax)) {
     const response = await client.openRollouts(path).catch(error => {
       if (!(error instanceof CliError)) throw error
       return error

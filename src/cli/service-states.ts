@@ -3,13 +3,10 @@
 import { CliError } from '../base/cli-error.ts'
 import { shellWord } from '../base/shell-word.ts'
 import { isCovered } from '../model/services/group-states.ts'
-import { isOneOffType } from '../model/services/process-types.ts'
-import { isTrouble, serviceName, serviceText } from '../model/services/state.ts'
+import { isOneOffType, isTrouble, serviceName, serviceText } from '../model/services/state.ts'
 import type { WireService } from '../wire/services.ts'
-import type { FndClient } from './client.ts'
+import { type Follower, type FollowingClient, type Progress, sleep } from './checks/follower.ts'
 import { printable } from './output/terminal-text.ts'
-import type { Session } from './session.ts'
-import type { Terminal } from './terminal.ts'
 
 /**
  * What a command promises. `running` fails if a service does not run. `stored` only warns, so that
@@ -33,14 +30,14 @@ const memberWaitMs = 10_000
  * that the commands that show states work during an outage.
  */
 export async function listServices(
-  client: FndClient,
+  client: FollowingClient,
   fnIds?: readonly string[],
 ): Promise<readonly WireService[]> {
   const query = { fn_ids: fnIds?.join(), consistency: 'local' }
   return (await client.request('GET /fnd/v1/services', { query })).items
 }
 
-export function skipsChecks({ flags: { wait, check, stopFirst } }: Session): boolean {
+export function skipsChecks({ flags: { wait, check, stopFirst } }: Follower): boolean {
   return wait === false || check === false || stopFirst === true
 }
 
@@ -49,14 +46,14 @@ export function skipsChecks({ flags: { wait, check, stopFirst } }: Session): boo
  * that restarts something ends with the `AppCheck`, which includes this.
  */
 export async function checkServices(
-  session: Session,
+  session: Follower,
   fnIds: readonly string[],
   expectation: Expectation,
   { waitsForMembers = false } = {},
 ): Promise<void> {
   const { client, terminal } = session
   if (fnIds.length === 0 || skipsChecks(session)) return
-  using _ = terminal.interrupts.explain(() => 'the change is stored; fnd status shows its result')
+  using _ = terminal.interrupts?.explain(() => 'the change is stored; fnd status shows its result')
   const services = await waitUntilSettled(
     client,
     terminal,
@@ -112,8 +109,8 @@ function oneOffWarning(one: WireService): string {
 }
 
 async function waitUntilSettled(
-  client: FndClient,
-  terminal: Terminal,
+  client: FollowingClient,
+  terminal: Progress,
   fnIds: readonly string[],
   waitsForMembers: boolean,
 ): Promise<readonly WireService[]> {
@@ -136,16 +133,16 @@ async function waitUntilSettled(
       if (!shown.has(line)) terminal.note(printable(line))
       shown.add(line)
     }
-    await Bun.sleep(Math.min(pollMsMax, 20 + passedMs / 10))
+    await sleep(Math.min(pollMsMax, 20 + passedMs / 10))
   }
 }
 
 /** Reads the states after a change, and outlasts a short outage of the server. */
 export async function pollServices(
-  client: FndClient,
+  client: FollowingClient,
   query: Readonly<Record<string, string>>,
 ): Promise<readonly WireService[]> {
-  for (const untilMs = performance.now() + outageMsMax; ; await Bun.sleep(pollMsMax)) {
+  for (const untilMs = performance.now() + outageMsMax; ; await sleep(pollMsMax)) {
     try {
       return (await client.request('GET /fnd/v1/services', { query })).items
     } catch (error) {

@@ -5,7 +5,7 @@ import { resolvesWithin } from '../base/time/wait.ts'
 import { ReasonFilter } from '../model/services/waiting-start.ts'
 import type { WireStart } from '../wire/services.ts'
 import type { FndClient } from './client.ts'
-import { reportOf } from './deploy/commit/start-failure.ts'
+import { reportOf } from './output/start-text.ts'
 import { printable } from './output/terminal-text.ts'
 import type { Session } from './session.ts'
 

@@ -3,13 +3,13 @@
  * services of the app too, as when a database comes back with an older password. So the command
  * looks at the whole app before its change, and fails if anything that worked then no longer does.
  */
+
 import { CliError } from '../../base/cli-error.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import type { WireService } from '../../wire/services.ts'
-import { findApp } from '../objects.ts'
 import { printable } from '../output/terminal-text.ts'
 import { checkServices, type Expectation, pollServices, skipsChecks } from '../service-states.ts'
-import type { Session } from '../session.ts'
+import { type Follower, sleep } from './follower.ts'
 import {
   type Comparison,
   describeCheck,
@@ -40,7 +40,7 @@ const recoveryMs = 5000
 
 /** Call this before the change. `appId` is undefined for an app that does not exist yet. */
 export async function prepareAppCheck(
-  session: Session,
+  session: Follower,
   appId: string | undefined,
 ): Promise<AppCheck> {
   const before = appId === undefined || skipsChecks(session) ? [] : await observe(session, appId)
@@ -58,12 +58,20 @@ export async function prepareAppCheck(
   }
 }
 
-export async function prepareAppCheckByName(session: Session, name: string): Promise<AppCheck> {
-  return prepareAppCheck(session, (await findApp(session.client, name))?.id)
+export async function prepareAppCheckByName(session: Follower, name: string): Promise<AppCheck> {
+  const { items } = await session.client.request('GET /v2/apps', { query: { name } })
+  return prepareAppCheck(session, items.find(app => app.name === name)?.id)
+}
+
+/** The app that a request with this input changes. */
+export async function appIdOf({ client }: Follower, input: object): Promise<string | undefined> {
+  if ('app_id' in input) return String(input.app_id)
+  if (!('fn_id' in input)) return undefined
+  return (await client.request('GET /v2/fns/:fn_id', { fn_id: String(input.fn_id) })).app_id
 }
 
 /** Empty if the server cannot tell. The command's own requests report an outage. */
-async function observe({ client }: Session, appId: string): Promise<readonly WireService[]> {
+async function observe({ client }: Follower, appId: string): Promise<readonly WireService[]> {
   try {
     const query = { app_id: appId, check: 'true', consistency: 'local' }
     const { items } = await client.request('GET /fnd/v1/services', { query })
@@ -77,15 +85,15 @@ async function observe({ client }: Session, appId: string): Promise<readonly Wir
 
 /** Returns the app's services once all work that did before, and otherwise throws `CliError`. */
 async function waitForRecovery(
-  { client, terminal }: Session,
+  { client, terminal }: Follower,
   appId: string,
   comparison: Comparison,
 ): Promise<readonly WireService[]> {
-  using _ = terminal.interrupts.explain(() => 'the change is stored; fnd status shows its result')
+  using _ = terminal.interrupts?.explain(() => 'the change is stored; fnd status shows its result')
   const startedMs = performance.now()
   const runs = new Map<string, Run>()
   const shown = new Set<string>()
-  for (; ; await Bun.sleep(pollMs)) {
+  for (; ; await sleep(pollMs)) {
     const all = await pollServices(client, { app_id: appId, check: 'true' })
     const services = all.filter(one => one.app_id === appId)
     const passedMs = performance.now() - startedMs

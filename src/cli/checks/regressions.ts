@@ -1,9 +1,8 @@
 /** Decides whether a command has broken a service that worked before it. Pure. */
 import { shellWord } from '../../base/shell-word.ts'
 import { isCovered } from '../../model/services/group-states.ts'
-import { isOneOffType } from '../../model/services/process-types.ts'
 import { isNotReadyStatus } from '../../model/services/start-failure.ts'
-import { isTrouble, serviceName, serviceText } from '../../model/services/state.ts'
+import { isOneOffType, isTrouble, serviceName, serviceText } from '../../model/services/state.ts'
 import type { WireService } from '../../wire/services.ts'
 
 export interface Regression {

@@ -80,6 +80,9 @@ export const commands = {
   test: (fn: string, { method, path, headers, body }: TestRequest) =>
     withBody(body, data => fnd('call', [fn], { method, path, header: headers, data })),
   rollBack: (fn: string, version: number) => fnd('rollback', [fn, `v${version}`]),
+  rollBackApp: (app: string, release: number) => fnd('rollback', [app], { to: String(release) }),
+  scale: (fn: string, counts: readonly string[]) => fnd('fns scale', [fn, ...counts]),
+  snapshot: (fn: string) => fnd('volumes snapshot', [fn]),
   traffic: (fn: string, shares: Readonly<Record<string, number>>) =>
     fnd('traffic', [
       fn,

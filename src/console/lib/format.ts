@@ -44,7 +44,15 @@ function span(ms: number): string {
 export function relative(time: string, nowMs: number): string {
   const agoMs = nowMs - Date.parse(time)
   if (Math.abs(agoMs) < 5000) return 'just now'
-  return agoMs > 0 ? `${span(agoMs)} ago` : `in ${span(-agoMs)}`
+  return agoMs > 0 ? `${span(agoMs)} ago` : `in ${spanAhead(-agoMs)}`
+}
+
+/** Whole hours would make a wait of 119 minutes look like one of 60. */
+function spanAhead(ms: number): string {
+  const minutes = Math.round(ms / 60_000)
+  if (minutes < 1 || minutes >= 48 * 60) return span(ms)
+  const rest = minutes > 60 && minutes % 60 > 0 ? ` ${minutes % 60} min` : ''
+  return span(minutes * 60_000) + rest
 }
 
 export function bytes(value: number): string {
@@ -59,6 +67,12 @@ export function localTime(time: string | number): string {
   return shifted.toISOString().slice(0, 23).replace('T', ' ')
 }
 
+/** Marks a text that it cuts. */
+export function shortened(text: string, lengthMax: number): string {
+  if (text.length <= lengthMax) return text
+  return `${text.slice(0, lengthMax).toWellFormed()}… (${counted(text.length, 'character')} in all)`
+}
+
 export function capitalised(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1)
 }
@@ -68,9 +82,23 @@ export function sentence(text: string): string {
   return /^(?!fnd )[a-z]+ (?!\()/.test(text) ? capitalised(text) : text
 }
 
-/** `Jan 31, 07:00`, in the given zone or the browser's. */
-export function shortTime(time: string | number, timeZone?: string): string {
-  const parts = { month: 'short', day: 'numeric', hour: '2-digit', minute: '2-digit' } as const
+/** A line that the command line would print, without its label. */
+export function noticeText(line: string): string {
+  return sentence(line.replace(/^(note|warning): /, ''))
+}
+
+/** `Jan 31, 07:00`, in the given zone or the browser's. It names any year but that of `nowMs`. */
+export function shortTime(time: string | number, timeZone?: string, nowMs?: number): string {
+  const yearOf = (at: string | number) =>
+    new Date(at).toLocaleString('en', { year: 'numeric', timeZone })
+  const year = yearOf(time) === yearOf(nowMs ?? time) ? undefined : 'numeric'
+  const parts = {
+    year,
+    month: 'short',
+    day: 'numeric',
+    hour: '2-digit',
+    minute: '2-digit',
+  } as const
   return new Date(time).toLocaleString('en', { ...parts, hourCycle: 'h23', timeZone })
 }
 

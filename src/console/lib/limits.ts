@@ -12,16 +12,18 @@ export interface Limit {
   readonly absent?: string
   /** The stored value for an input of 1. */
   readonly scale?: number
+  /** The largest input. The server checks the range of the other limits. */
+  readonly max?: number
   readonly restarts?: true
 }
 
 export const limits: readonly Limit[] = [
   { flag: 'memory', label: 'Memory', unit: 'MiB', field: 'memory', restarts: true },
-  { flag: 'cpus', label: 'CPU cores', absent: 'No limit', scale: 1000, restarts: true },
+  { flag: 'cpus', label: 'CPU cores', absent: 'No limit', scale: 1000, max: 1024, restarts: true },
   { flag: 'timeout', label: 'Timeout', unit: 's', field: 'timeout' },
   { flag: 'idle-timeout', label: 'Idle timeout', unit: 's', field: 'idle_timeout' },
   { flag: 'min-instances', label: 'Min instances', absent: '0' },
-  { flag: 'max-instances', label: 'Max instances', absent: 'Default' },
+  { flag: 'max-instances', label: 'Max instances', absent: 'Default', max: 1000 },
   { flag: 'concurrency', label: 'Concurrency', absent: 'Default', restarts: true },
 ]
 
@@ -37,10 +39,12 @@ export function textOf(fn: Stored, limit: Limit): string {
   return value === undefined ? '' : String(Number(value) / (limit.scale ?? 1))
 }
 
-function problemOf({ label, field, scale }: Limit, text: string): string | undefined {
+function problemOf({ label, field, scale, max }: Limit, text: string): string | undefined {
   // The API would take 0 in a field for no change.
   if (field)
     return /^[1-9]\d{0,8}$/.test(text) ? undefined : `${label} must be a whole number above 0.`
+  if (max !== undefined && text !== '' && (Number(text) <= 0 || Number(text) > max))
+    return `${label} must be from ${1 / (scale ?? 1)} to ${max}, or empty.`
   if (scale)
     return /^\d{0,9}(\.\d{1,3})?$/.test(text) ? undefined : `${label} must be a number such as 0.5.`
   return /^\d{0,9}$/.test(text) ? undefined : `${label} must be a whole number, or empty.`

@@ -18,17 +18,38 @@ export interface Segment {
 
 /** Keeps colours only. Controls of the text's direction could disguise a line, so they show. */
 export function segmentsOf(text: string, search = ''): Segment[] {
-  const safe = plainText(text.replace(/\n$/, ''), true).replace(/\p{Bidi_Control}/gu, '\ufffd')
+  // Progress bars separate their states by carriage returns.
+  const marked = text.replace(/\r?\n?$/, '').replace(/\r(?!\n)/g, '↵')
+  const safe = plainText(marked, true).replace(/\p{Bidi_Control}/gu, '\ufffd')
   const parts = safe.includes('\x1b')
     ? Anser.ansiToJson(safe, { use_classes: true, remove_empty: true })
     : [{ content: safe, fg: '' }]
-  const pattern = new RegExp(`(${search.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')})`, 'i')
-  return parts.flatMap(({ content, fg }) => {
+  const edges = matchEdges(parts.map(({ content }) => content).join(''), search)
+  const segments: Segment[] = []
+  let [start, passed] = [0, 0]
+  for (const { content, fg } of parts) {
     const name = /red|green|yellow|blue|magenta|cyan|black/.exec(fg ?? '')?.[0]
-    return (search === '' ? [content] : content.split(pattern))
-      .map((text, at) => ({ text, color: name && `ansi-${name}`, isMatch: at % 2 === 1 }))
-      .filter(segment => segment.text !== '')
-  })
+    // A match may span several colours.
+    for (let at = 0; at < content.length;) {
+      while ((edges[passed] ?? Infinity) <= start + at) passed += 1
+      const end = (edges[passed] ?? Infinity) - start
+      segments.push({
+        text: content.slice(at, end),
+        color: name && `ansi-${name}`,
+        isMatch: passed % 2 === 1,
+      })
+      at = end
+    }
+    start += content.length
+  }
+  return segments
+}
+
+/** The start and the end of each match, in order. */
+function matchEdges(text: string, search: string): number[] {
+  if (search === '') return []
+  const pattern = new RegExp(search.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'gi')
+  return [...text.matchAll(pattern)].flatMap(({ index, 0: found }) => [index, index + found.length])
 }
 
 /** Yields the complete lines of each chunk. */

@@ -1,10 +1,12 @@
 /** Decides which functions need an operator. Pure. */
 
-import { isTrouble, serviceName } from '../../model/services/state.ts'
+import { isTrouble, serviceName, worstFirst } from '../../model/services/state.ts'
 import type { WireRankedFn } from '../../wire/history.ts'
 import type { WireService } from '../../wire/services.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { counted } from './format.ts'
+
+type Warning = WireStatus['cluster']['warnings'][number]
 
 const errorShareMin = 0.01
 const behindMsMin = 10_000
@@ -36,6 +38,21 @@ export function withoutStopped(
 ): WireRankedFn[] {
   const stopped = services.filter(({ type, state }) => type === 'web' && state === 'stopped')
   return fns.filter(fn => !stopped.some(one => one.fn_id === fn.fn_id))
+}
+
+/** A service that runs, but mostly responds with errors, must not be shown as up. */
+export function servicesOf(
+  status: Pick<WireStatus, 'services'> & { cluster: Pick<WireStatus['cluster'], 'warnings'> },
+): WireService[] {
+  const failing = status.cluster.warnings.filter(({ code }) => code === 'service-errors')
+  return worstFirst(
+    (status.services ?? []).map((one): WireService => {
+      const warning = failing.find(({ subject }) => subject === one.function)
+      if (!warning || one.type !== 'web' || !['up', 'sleeping'].includes(one.state)) return one
+      const reason = 'it has responded to most of its recent requests with 5xx'
+      return { ...one, state: 'unhealthy', reason, hint: warning.hint, since: '' }
+    }),
+  )
 }
 
 /** The state that the server has decided for a service. Earlier errors do not change it. */
@@ -84,7 +101,7 @@ export interface Headline {
 
 /** Names the worst thing that is known. `fns` is undefined while their figures are missing. */
 export function headlineOf(
-  { health, warnings }: { health: string; warnings: readonly unknown[] },
+  { health, warnings }: { health: string; warnings: readonly Partial<Warning>[] },
   fns: readonly WireRankedFn[] | undefined,
   services: readonly WireService[] = [],
 ): Headline {
@@ -94,6 +111,12 @@ export function headlineOf(
     const names = services.filter(({ state }) => state === worst.state).map(serviceName)
     return { state: `service-${worst.state}`, title: `${subjectOf(names)} ${worst.state}` }
   }
+  const unchanged = warnings.flatMap(one => (one.code === 'rollout-failed' && one.subject) || [])
+  if (unchanged.length > 0)
+    return {
+      state: 'change-failed',
+      title: `${subjectOf(unchanged)} running as before a change that has failed`,
+    }
   const started = withoutStopped(fns ?? [], services)
   const warned = counted(warnings.length, 'warning')
   for (const [problem, state] of Object.entries(headlineStates)) {

@@ -6,8 +6,6 @@ import type { ResultOf, RouteKey } from '../../wire/routes.ts'
 export const token = signal<string | undefined>(undefined)
 /** Set when the server no longer accepts the token. */
 export const rejection = signal<ApiError | undefined>(undefined)
-/** Set while an action runs whose user has agreed to the restart of a database. */
-export const mayRestartDatabases = signal(false)
 
 export class ApiError extends Error {
   /** 0 if there was no response. */
@@ -23,6 +21,8 @@ export class ApiError extends Error {
 
 export function errorOf(cause: unknown): ApiError {
   if (cause instanceof ApiError) return cause
+  if (cause instanceof DOMException && cause.name === 'TimeoutError')
+    return new ApiError(0, 'timeout', 'The server has not responded in time.')
   if (!(cause instanceof TypeError || cause instanceof DOMException)) reportError(cause)
   return new ApiError(0, 'unreachable', 'The server does not respond.')
 }
@@ -45,10 +45,17 @@ export function api<Key extends RouteKey>(
   return { key, ...targetOf(key, { ...input, query }), body: input?.body }
 }
 
-/** Reads are local to the node, so that they work without a quorum. Rejects with `ApiError`. */
-export async function send(
-  { method, path, body }: ApiRequest,
-  signal: AbortSignal | null = null,
+/** How long the server may take for a request that waits for nothing else. */
+export const responseMsMax = 20_000
+
+/** Makes a read local to the node, so that it works without a quorum. */
+const local = { 'fnd-consistency': 'local' }
+
+/** Returns the response whatever its status, and rejects with `ApiError` if there is none. */
+export async function open(
+  { method, path, body }: Omit<ApiRequest, 'key'>,
+  signal: AbortSignal,
+  headers: Readonly<Record<string, string>> = {},
 ): Promise<Response> {
   const sent = token.peek()
   const isJson = typeof body === 'object'
@@ -57,9 +64,8 @@ export async function send(
     signal,
     headers: {
       ...(sent && { authorization: `Bearer ${sent}` }),
-      ...(method === 'GET' && { 'fnd-consistency': 'local' }),
-      ...(method !== 'GET' && !mayRestartDatabases.peek() && { prefer: 'confirm-restarts' }),
       ...(isJson && { 'content-type': 'application/json' }),
+      ...headers,
     },
     body: isJson ? JSON.stringify(body) : ((body as string | undefined) ?? null),
     // A proxy in front may have a login of its own.
@@ -67,20 +73,40 @@ export async function send(
     cache: 'no-store',
     redirect: 'error',
   }).catch(cause => Promise.reject(errorOf(cause)))
-  if (response.ok) return response
-  const { status } = response
-  const { code = '', message } = Object(await response.json().catch(() => undefined))
-  const error = new ApiError(status, code, message ?? `The server responded with ${status}.`)
-  if (status === 401 && sent === token.peek()) rejection.value = error
-  throw error
+  if (response.status === 401) {
+    const error = await failureOf(response.clone())
+    if (sent === token.peek()) rejection.value = error
+  }
+  return response
 }
 
-export async function request<Key extends RouteKey>(
-  key: Key,
-  ...input: InputArguments<Key>
-): Promise<ResultOf<Key>> {
-  const response = await send(api(key, ...input))
+export async function failureOf(response: Response): Promise<ApiError> {
+  const { status } = response
+  const { code = '', message } = Object(await response.json().catch(() => undefined))
+  return new ApiError(status, code, message ?? `The server responded with ${status}.`)
+}
+
+/** Rejects with `ApiError` unless the response is a success. */
+export async function send(
+  target: ApiRequest,
+  signal: AbortSignal,
+  headers: Readonly<Record<string, string>> = target.method === 'GET' ? local : {},
+): Promise<Response> {
+  const response = await open(target, signal, headers)
+  if (response.ok) return response
+  throw await failureOf(response)
+}
+
+export async function resultOf<Key extends RouteKey>(response: Response): Promise<ResultOf<Key>> {
   return (response.status === 204 ? undefined : await response.json()) as ResultOf<Key>
+}
+
+/** For signing in and for test requests. A change goes through `Attempt`. */
+export async function request<Key extends RouteKey>(
+  target: ApiRequest<Key>,
+  timeoutMs = responseMsMax,
+): Promise<ResultOf<Key>> {
+  return resultOf<Key>(await send(target, AbortSignal.timeout(timeoutMs)))
 }
 
 export function missingNodesOf(response: Response): number[] {

@@ -7,6 +7,7 @@ import type { WireFnMatch } from '../../wire/functions.ts'
 import type { WireTop } from '../../wire/history.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import type { WireApp } from '../../wire/objects.ts'
+import type { WireService } from '../../wire/services.ts'
 import type { WireStatus } from '../../wire/status.ts'
 import { ApiError, api } from './api.ts'
 import { type Query, useQuery } from './query.ts'
@@ -17,9 +18,15 @@ export interface Cluster {
   readonly nodes: Query<WireNodes>
   /** The figures of the last 15 minutes. */
   readonly top: Query<WireTop>
+  readonly services: readonly WireService[]
 }
 
-export const ClusterContext = createContext<Cluster>({ status: {}, nodes: {}, top: {} })
+export const ClusterContext = createContext<Cluster>({
+  status: {},
+  nodes: {},
+  top: {},
+  services: [],
+})
 
 export function useCluster() {
   const cluster = useContext(ClusterContext)
@@ -29,7 +36,7 @@ export function useCluster() {
     if (name === undefined) return id === undefined ? '' : `node ${id}`
     return nodes.filter(node => node.name === name).length > 1 ? `${name}#${id}` : name
   }
-  const services = cluster.status.data?.services ?? []
+  const services = cluster.services
   // Many servers write their ordinary log to stderr, so only that of a handler is marked.
   const streamClassOf = ({ stream, fn_id: fnId }: WireLogLine) => {
     if (stream !== 'stderr' || cluster.status.data === undefined) return ''
@@ -38,6 +45,7 @@ export function useCluster() {
   return {
     ...cluster,
     services,
+    warnings: cluster.status.data?.cluster.warnings ?? [],
     nodeName,
     streamClassOf,
     hasQuorum: cluster.status.data?.cluster.health !== 'no-quorum',

@@ -2,7 +2,14 @@
 import { effect, signal } from '@preact/signals'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { ResultOf, RouteKey } from '../../wire/routes.ts'
-import { type ApiError, type ApiRequest, errorOf, missingNodesOf, send } from './api.ts'
+import {
+  type ApiError,
+  type ApiRequest,
+  errorOf,
+  missingNodesOf,
+  responseMsMax,
+  send,
+} from './api.ts'
 import { isSelecting, isVisible } from './page.ts'
 
 export interface Query<T> {
@@ -39,14 +46,20 @@ export interface QueryOptions<T> {
   readonly keepsData?: boolean
   /** The data is loaded anew when this changes. */
   readonly version?: string | undefined
+  /** Updates the data even while text is selected. */
+  readonly isUrgent?: boolean
   readonly read?: (response: Response) => Promise<T>
 }
 
-const timeoutMs = 20_000
+/** Data that has missed its refresh by this much is stale, as after a return to the tab. */
+const overdueMs = 30_000
+/** A response within this time makes a notice about stale data unnecessary. */
+const graceMs = 2000
 
 function poll<T>(target: ApiRequest, options: QueryOptions<T>, show: (query: Query<T>) => void) {
-  const { everyMs = 5000, read = response => response.json() } = options
+  const { everyMs = 5000, isUrgent, read = response => response.json() } = options
   const reader = {}
+  let hasFailed = false
   let last: { data: T; atMs: number; missing: number[] } | undefined
   const stop = effect(() => {
     // Reading the revision makes every `refresh` run this again.
@@ -56,17 +69,24 @@ function poll<T>(target: ApiRequest, options: QueryOptions<T>, show: (query: Que
     let timer: ReturnType<typeof setTimeout> | undefined
     const load = async (isPoll: boolean) => {
       let error: ApiError | undefined
+      if (last && Date.now() - last.atMs > everyMs + overdueMs) {
+        const gap = { missing: last.missing, staleMs: last.atMs }
+        timer = setTimeout(() => reportGap(reader, gap), graceMs)
+      }
       try {
-        const signal = AbortSignal.any([ended.signal, AbortSignal.timeout(timeoutMs)])
+        const signal = AbortSignal.any([ended.signal, AbortSignal.timeout(responseMsMax)])
         const response = await send(target, signal)
         last = { data: await read(response), atMs: Date.now(), missing: missingNodesOf(response) }
       } catch (cause) {
         error = errorOf(cause)
       }
       if (ended.signal.aborted) return
+      clearTimeout(timer)
       if (error?.status === 404) last = undefined
       reportGap(reader, last && { missing: last.missing, staleMs: error && last.atMs })
-      if (!isPoll || !isSelecting.peek()) show({ data: last?.data, error })
+      const mayWait = isPoll && !isUrgent && !error && !hasFailed
+      if (!mayWait || !isSelecting.peek()) show({ data: last?.data, error })
+      hasFailed = error !== undefined
       timer = setTimeout(() => void load(true), error ? Math.min(everyMs, 3000) : everyMs)
     }
     void load(false)

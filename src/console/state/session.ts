@@ -1,8 +1,9 @@
 /** Signing in and out. The token is kept for this tab, and handed to other tabs that ask. */
 import { effect, signal } from '@preact/signals'
 import type { WireIdentity } from '../../wire/access.ts'
-import { errorOf, rejection, request, token } from './api.ts'
+import { api, errorOf, rejection, request, token } from './api.ts'
 import { readLocation } from './location.ts'
+import { showToast, toasts } from './toasts.ts'
 
 export const identity = signal<WireIdentity | undefined>(undefined)
 export const isStarting = signal(true)
@@ -12,6 +13,10 @@ export const problem = signal('')
 /** One origin may have the consoles of several clusters, under different prefixes. */
 const key = `fnd-token ${location.pathname}`
 const channel = new BroadcastChannel(key)
+
+const retryMs = 3000
+/** Repeats a sign-in that has failed because of an outage. */
+let retryTimer: ReturnType<typeof setTimeout> | undefined
 
 const explanations: Readonly<Record<string, string>> = {
   'token-unconfirmed':
@@ -26,13 +31,14 @@ export function can(role: 'deploy' | 'admin'): boolean {
 }
 
 export async function signIn(given: string | undefined): Promise<void> {
+  clearTimeout(retryTimer)
   if (given !== undefined && !/^[!-~]+$/.test(given)) {
     problem.value = 'This is not a token. Paste it without spaces or other text.'
     return
   }
   token.value = given
   try {
-    const found = await request('GET /fnd/v1/whoami')
+    const found = await request(api('GET /fnd/v1/whoami'))
     if (token.peek() !== given) return
     if (found.role === 'invoke') return forget('This token can only make calls.')
     if (given !== undefined) sessionStorage.setItem(key, given)
@@ -44,10 +50,13 @@ export async function signIn(given: string | undefined): Promise<void> {
     if (token.peek() !== given || (given === undefined && status === 401)) return
     if (status === 401) sessionStorage.removeItem(key)
     problem.value = explanations[code] ?? message
+    if (status === 0 || status >= 500) retryTimer = setTimeout(() => void signIn(given), retryMs)
   }
 }
 
 function forget(reason = ''): void {
+  clearTimeout(retryTimer)
+  toasts.value = []
   sessionStorage.removeItem(key)
   identity.value = undefined
   token.value = undefined
@@ -59,14 +68,20 @@ export function signOut(): void {
   forget()
 }
 
+/** A link that fails leaves the tab with the session that it had. */
 async function redeem(code: string): Promise<void> {
+  clearTimeout(retryTimer)
   token.value = undefined
   identity.value = undefined
   try {
-    await signIn((await request('POST /fnd/v1/sessions', { body: { code } })).token)
+    await signIn((await request(api('POST /fnd/v1/sessions', { body: { code } }))).token)
   } catch (cause) {
     const { status, message } = errorOf(cause)
-    forget(status === 401 ? 'This link was used or has expired. Run fnd console again.' : message)
+    const reason = status === 401 ? 'This link was used or has expired.' : message
+    const stored = sessionStorage.getItem(key)
+    if (stored !== null) await signIn(stored)
+    if (identity.peek()) showToast(`${reason} You are still signed in.`, { stays: true })
+    else problem.value = status === 401 ? `${reason} Run fnd console again.` : reason
   }
 }
 

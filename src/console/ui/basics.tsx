@@ -1,8 +1,10 @@
 /** The small elements that all views share. */
+
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import { capitalised, localTime, none, relative } from '../lib/format.ts'
 import { appHref, fnHref } from '../lib/route.ts'
+import { useCluster } from '../state/cluster.ts'
 import { nowMs } from '../state/page.ts'
 import { Icon, type IconName } from './icon.tsx'
 
@@ -50,6 +52,7 @@ const tones: Readonly<Record<string, Tone>> = {
   'service-unhealthy': 'bad',
   'service-waiting': 'warn',
   'calls-failing': 'bad',
+  'change-failed': 'bad',
   'queue-behind': 'warn',
   'failed-calls': 'warn',
 }
@@ -58,9 +61,14 @@ export function toneOf(state: string): Tone {
   return tones[state] ?? 'neutral'
 }
 
+/** These remain true while the server does not respond. */
+const finalStates = ['done', 'failed', 'cancelled', 'expired']
+
 /** The state of a call, a function, a node or the cluster. */
 export function State({ of }: { of: string }) {
-  return <span class={`state ${toneOf(of)}`}>{capitalised(of.replace('-', ' '))}</span>
+  const isUnknown = useCluster().status.error !== undefined && !finalStates.includes(of)
+  const state = isUnknown ? 'unknown' : of
+  return <span class={`state ${toneOf(state)}`}>{capitalised(state.replace('-', ' '))}</span>
 }
 
 export function HttpStatus({ status }: { status: number }) {

@@ -1,40 +1,47 @@
 /** Every action is a dialog. It lives outside the views, so no refresh can close or reset it. */
-import { signal, useSignal } from '@preact/signals'
-import type { ComponentChildren, VNode } from 'preact'
+
+import { signal } from '@preact/signals'
+import { cloneElement, type VNode } from 'preact'
 import { useLayoutEffect, useRef } from 'preact/hooks'
-import { sentence } from '../lib/format.ts'
-import { errorOf, mayRestartDatabases } from '../state/api.ts'
+import { noticeText } from '../lib/format.ts'
+import type { Consent } from '../state/attempt.ts'
 import { useCluster } from '../state/cluster.ts'
-import { refresh } from '../state/query.ts'
+import { isSelecting } from '../state/page.ts'
+import { removeToast, toasts } from '../state/toasts.ts'
 import { Button, type Children, Command, Notice } from './basics.tsx'
 import { Icon } from './icon.tsx'
+import { Progress, type Run, useAction } from './outcome.tsx'
 
 const current = signal<VNode | undefined>(undefined)
-const message = signal('')
-let messageTimer: ReturnType<typeof setTimeout> | undefined
 
 export function openDialog(dialog: VNode | undefined): void {
-  current.value = dialog
+  // The key keeps a dialog from inheriting the state of the previous one.
+  current.value = dialog && cloneElement(dialog, { key: dialog })
 }
 
-function toast(text: string): void {
-  message.value = text
-  clearTimeout(messageTimer)
-  messageTimer = setTimeout(() => {
-    message.value = ''
-  }, 6000)
-}
-
-export function Overlays() {
+export function Overlays(): VNode {
   return (
     <>
       {current.value}
       <div class="toasts" role="status">
-        {message.value && (
-          <div class="toast">
-            <Icon name="ok" />
-            {message.value}
-          </div>
+        {isSelecting.value && <div class="toast">Updates wait while text is selected</div>}
+        {toasts.value.map(toast =>
+          toast.stays ? (
+            <div key={toast} class="report">
+              <div class="stack grow">{toast.content}</div>
+              <Button
+                kind="quiet"
+                icon="close"
+                label="Dismiss"
+                onClick={() => removeToast(toast)}
+              />
+            </div>
+          ) : (
+            <div key={toast} class="toast">
+              <Icon name="ok" />
+              {toast.content}
+            </div>
+          ),
         )}
       </div>
     </>
@@ -49,50 +56,53 @@ export interface ActionProps extends Children {
   isDestructive?: boolean
   /** Why the form cannot be sent as it is. */
   invalid?: string | undefined
+  /** What the user must see before sending is still loading. */
+  isLoading?: boolean
   worksWithoutQuorum?: boolean
-  /** Resolves with a message, or with a result that stays in the dialog. */
-  run: () => Promise<string | VNode>
+  run: Run
 }
 
-function useAction(run: ActionProps['run'], close: () => void) {
-  const isBusy = useSignal(false)
-  const error = useSignal('')
-  const result = useSignal<ComponentChildren>(undefined)
-  /** The server's notes about the databases that the action would restart. */
-  const restarts = useSignal<readonly string[]>([])
-  const submit = async () => {
-    if (isBusy.value) return
-    isBusy.value = true
-    error.value = ''
-    mayRestartDatabases.value = restarts.value.length > 0
-    try {
-      const outcome = await run()
-      if (typeof outcome === 'string') {
-        close()
-        toast(outcome)
-      } else result.value = outcome
-    } catch (cause) {
-      const { status, code, message } = errorOf(cause)
-      if (code === 'restarts-database') restarts.value = message.split('\n')
-      else error.value = status === 0 ? `${message} The action may have been carried out.` : message
-    }
-    mayRestartDatabases.value = false
-    isBusy.value = false
-    refresh()
-  }
-  return {
-    isBusy: isBusy.value,
-    error: error.value,
-    result: result.value,
-    restarts: restarts.value,
-    submit,
-  }
+function verbWith(verb: string, consent: Consent): string {
+  if (consent['discards-database']) return `${verb} and discard`
+  return consent['restarts-database'] && verb !== 'Restart' ? `${verb} and restart` : verb
 }
 
-export function Action(props: ActionProps) {
-  const { title, command, invalid, children } = props
+function Warnings({ consent, needsQuorum }: { consent: Consent; needsQuorum: boolean }): VNode {
+  const { hasQuorum, status } = useCluster()
+  return (
+    <>
+      {status.error && <Notice tone="warn">{status.error.message}</Notice>}
+      {!hasQuorum && needsQuorum && (
+        <Notice tone="warn">This needs a quorum, and the cluster has none.</Notice>
+      )}
+      {Object.entries(consent).flatMap(([code, lines]) =>
+        lines.map(line => (
+          <Notice key={line} tone={code === 'discards-database' ? 'bad' : 'warn'}>
+            {noticeText(line)}
+          </Notice>
+        )),
+      )}
+    </>
+  )
+}
+
+/** Enter must neither confirm a destructive action nor dismiss a token by accident. */
+function focusFirst(dialog: HTMLDialogElement, wantsField: boolean, isCareful: boolean): void {
+  const selectors = [
+    '.snippet:not(.equivalent *) button',
+    ...(wantsField ? ['input:not([readonly]), textarea, select'] : []),
+    isCareful ? 'footer button' : 'footer button[type=submit]:enabled',
+  ]
+  selectors
+    .map(selector => dialog.querySelector<HTMLElement>(selector))
+    .find(Boolean)
+    ?.focus()
+}
+
+export function Action(props: ActionProps): VNode {
+  const { title, command, invalid, isLoading, children } = props
   const element = useRef<HTMLDialogElement>(null)
-  const close = () => {
+  const close = (): void => {
     // The close event comes late, when the next dialog may be open.
     if (element.current === null) return
     element.current.close()
@@ -102,54 +112,51 @@ export function Action(props: ActionProps) {
       document.querySelector('main')?.focus({ preventScroll: true })
     }
   }
-  const { isBusy, error, result, restarts, submit } = useAction(props.run, close)
-  const asksAgain = restarts.length > 0
-  const verb = asksAgain ? `${props.verb} and restart` : props.verb
-  const isDestructive = props.isDestructive || asksAgain
-  const { hasQuorum } = useCluster()
+  const { running, refusal, consent, outcome, submit } = useAction(title, props.run, close)
+  const asked = Object.keys(consent.value).length
+  const isDestructive = props.isDestructive || asked > 0
+  const isBlocked = Boolean(invalid || isLoading)
   useLayoutEffect(() => {
     const dialog = element.current
-    if (!dialog?.open) dialog?.showModal()
-    // Enter must not confirm a destructive action by accident.
-    const button = isDestructive || result ? 'footer button' : 'footer button[type=submit]'
-    const fields = asksAgain ? '' : 'input:not([readonly]), textarea, select, '
-    dialog?.querySelector<HTMLElement>(fields + button)?.focus()
-  }, [result, asksAgain])
-  const onSubmit = (event: Event) => {
+    if (dialog === null) return
+    const isOpening = !dialog.open
+    if (isOpening) dialog.showModal()
+    if (isOpening || asked > 0 || outcome.value)
+      focusFirst(dialog, isOpening, isDestructive || outcome.value !== undefined)
+  }, [outcome.value, asked])
+  const onSubmit = (event: Event): void => {
     event.preventDefault()
-    if (!invalid) void submit()
+    if (!isBlocked) void submit()
   }
-  const onCancel = (event: Event) => {
+  const onCancel = (event: Event): void => {
     event.preventDefault()
-    if (!isBusy) close()
+    close()
+  }
+  // The consent was given for other values.
+  const onInput = (): void => {
+    if (asked > 0) consent.value = {}
   }
   return (
     <dialog ref={element} aria-labelledby="dialog-title" onCancel={onCancel} onClose={close}>
-      <form onSubmit={onSubmit}>
+      <form onSubmit={onSubmit} onInput={onInput}>
         <h2 id="dialog-title">{title}</h2>
-        {result ?? children}
-        {!result && (
-          <div class="field">
-            <small>On the command line</small>
-            <Command text={command} />
-          </div>
+        {outcome.value ?? (
+          <>
+            {children}
+            <div class="field equivalent">
+              <small>On the command line</small>
+              <Command text={command} />
+            </div>
+            <Warnings consent={consent.value} needsQuorum={!props.worksWithoutQuorum} />
+            {running.value && <Progress of={running.value} />}
+            {(invalid || refusal.value) && <Notice tone="bad">{invalid || refusal.value}</Notice>}
+          </>
         )}
-        {!hasQuorum && !props.worksWithoutQuorum && (
-          <Notice tone="warn">This needs a quorum, and the cluster has none.</Notice>
-        )}
-        {restarts.map(note => (
-          <Notice key={note} tone="warn">
-            {sentence(note.replace(/^note: /, ''))}
-          </Notice>
-        ))}
-        {(invalid || error) && <Notice tone="bad">{invalid || error}</Notice>}
         <footer>
-          <Button onClick={close} disabled={isBusy}>
-            {result ? 'Done' : 'Close'}
-          </Button>
-          {!result && (
-            <Button kind={isDestructive ? 'danger' : 'primary'} disabled={Boolean(invalid)}>
-              {isBusy ? 'Working…' : verb}
+          <Button onClick={close}>{outcome.value ? 'Done' : 'Close'}</Button>
+          {!outcome.value && (
+            <Button kind={isDestructive ? 'danger' : 'primary'} disabled={isBlocked}>
+              {running.value ? 'Working…' : verbWith(props.verb, consent.value)}
             </Button>
           )}
         </footer>

@@ -67,11 +67,13 @@ interface FilterProps {
   /** Applies while typing. Other filters need a whole name, and apply on Enter or on leaving. */
   isSearch?: boolean
   suggests?: 'app' | 'function'
+  /** The parameters that would override this one, and end when it is set. */
+  replaces?: readonly string[]
   /** Called on Enter and Down, once the filter is applied. */
   onDone?: () => void
 }
 
-export function Filter({ param, label, isSearch, suggests, onDone }: FilterProps) {
+export function Filter({ param, label, isSearch, suggests, replaces = [], onDone }: FilterProps) {
   const applied = route.value.params[param] ?? ''
   const draft = useSignal(applied)
   const isFocused = useSignal(false)
@@ -93,7 +95,8 @@ export function Filter({ param, label, isSearch, suggests, onDone }: FilterProps
   const apply = () => {
     clearTimeout(timer.current)
     const value = isSearch ? draft.value : draft.value.trim()
-    if (value !== applied) setFilter({ [param]: value })
+    const ended = Object.fromEntries(value === '' ? [] : replaces.map(name => [name, '']))
+    if (value !== applied) setFilter({ ...ended, [param]: value })
   }
   const onKeyDown = (event: KeyboardEvent) => {
     if (!onDone || event.isComposing || !['Enter', 'ArrowDown'].includes(event.key)) return

@@ -1,9 +1,11 @@
 /** Pages, cards, and the states of their data. */
+
 import type { ComponentChildren } from 'preact'
 import { useEffect } from 'preact/hooks'
 import { useCluster } from '../state/cluster.ts'
 import { hrefWith } from '../state/location.ts'
 import { type Query, refresh } from '../state/query.ts'
+import { can, identity } from '../state/session.ts'
 import { Button, type Children, Command } from './basics.tsx'
 import { Icon, type IconName } from './icon.tsx'
 
@@ -14,9 +16,11 @@ interface ViewProps extends Children {
   actions?: ComponentChildren
   /** The command that shows the same. */
   command?: string
+  /** What the page offers to each role, as the subject of a sentence. */
+  needs?: Partial<Record<'deploy' | 'admin', string>>
 }
 
-export function View({ title, parent, badge, actions, command, children }: ViewProps) {
+export function View({ title, parent, badge, actions, command, needs, children }: ViewProps) {
   useEffect(() => {
     document.title = `${title} · fnd`
   }, [title])
@@ -31,8 +35,21 @@ export function View({ title, parent, badge, actions, command, children }: ViewP
         {command && <Command text={command} />}
         {actions && <div class="row">{actions}</div>}
       </header>
+      <MissingRoles needs={needs} />
       {children}
     </>
+  )
+}
+
+/** Explains why buttons are missing. */
+function MissingRoles({ needs = {} }: { needs: ViewProps['needs'] }) {
+  const missing = (['deploy', 'admin'] as const).filter(role => needs[role] && !can(role))
+  if (missing.length === 0) return null
+  return (
+    <p class="muted">
+      {missing.map(role => `${needs[role]} needs the role ${role}. `)}
+      Your token has the role {identity.value?.role}.
+    </p>
   )
 }
 
@@ -74,7 +91,8 @@ export function Loaded<T>({ query: { data, error, isOutdated }, children }: Load
   const { hasQuorum } = useCluster()
   if (data !== undefined) {
     return (
-      <div class="loaded" aria-busy={isOutdated}>
+      <div class={error ? 'loaded stale' : 'loaded'} aria-busy={isOutdated}>
+        {error && <p class="stale-note">Not up to date</p>}
         {children(data)}
       </div>
     )

@@ -6,7 +6,7 @@ import { originText } from '../../model/logs/log-origin.ts'
 import type { WireBody, WireFnResponse } from '../../wire/exec.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
 import type { Cause } from '../lib/failures.ts'
-import { bytes, indentJson, localTime } from '../lib/format.ts'
+import { bytes, indentJson, localTime, shortened } from '../lib/format.ts'
 import { readLines, segmentsOf } from '../lib/log-lines.ts'
 import { href } from '../lib/route.ts'
 import { api } from '../state/api.ts'
@@ -115,7 +115,7 @@ export function LogCard(props: LogCardProps) {
                 <span key={line.cursor ?? at} class={`output ${streamClassOf(line)}`}>
                   <span class="muted">{headOf(line)}</span>
                   <span>
-                    <LogText text={line.text.slice(0, 2000)} />
+                    <LogText text={shortened(line.text, 2000)} />
                   </span>
                 </span>
               ))}

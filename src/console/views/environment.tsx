@@ -1,11 +1,14 @@
 /** The config and the secrets of an app, or of a function together with those of its app. */
+
 import { useSignal } from '@preact/signals'
 import type { BodyOf } from '../../wire/client.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import type { SecretsInput, WireSecret } from '../../wire/secrets.ts'
 import { commands } from '../lib/commands.ts'
 import { type Entry, type Kind, type Owner, overriderOf, sorted } from '../lib/environment.ts'
-import { api, request } from '../state/api.ts'
+import { shortened } from '../lib/format.ts'
+import { api } from '../state/api.ts'
+import type { Attempt } from '../state/attempt.ts'
 import { type Query, useQuery } from '../state/query.ts'
 import { can } from '../state/session.ts'
 import { Badge, Button, Notice, Time } from '../ui/basics.tsx'
@@ -28,10 +31,10 @@ function targetOf({ app, fn }: Scope, owner: Owner) {
     return {
       name: fn.name,
       title: fn.name,
-      setConfig: (body: BodyOf<'PUT /v2/fns/:fn_id'>) =>
-        request('PUT /v2/fns/:fn_id', { fn_id, body }),
-      setSecrets: (body: SecretsInput) =>
-        request('PUT /fnd/v1/fns/:fn_id/secrets', { fn_id, body }),
+      setConfig: (attempt: Attempt, body: BodyOf<'PUT /v2/fns/:fn_id'>) =>
+        attempt.change('PUT /v2/fns/:fn_id', { fn_id, body }, 'stored'),
+      setSecrets: (attempt: Attempt, body: SecretsInput) =>
+        attempt.change('PUT /fnd/v1/fns/:fn_id/secrets', { fn_id, body }, 'stored'),
       effect,
     }
   }
@@ -40,10 +43,10 @@ function targetOf({ app, fn }: Scope, owner: Owner) {
   return {
     name,
     title: `the app ${name}`,
-    setConfig: (body: BodyOf<'PUT /v2/apps/:app_id'>) =>
-      request('PUT /v2/apps/:app_id', { app_id, body }),
-    setSecrets: (body: SecretsInput) =>
-      request('PUT /fnd/v1/apps/:app_id/secrets', { app_id, body }),
+    setConfig: (attempt: Attempt, body: BodyOf<'PUT /v2/apps/:app_id'>) =>
+      attempt.change('PUT /v2/apps/:app_id', { app_id, body }, 'stored'),
+    setSecrets: (attempt: Attempt, body: SecretsInput) =>
+      attempt.change('PUT /fnd/v1/apps/:app_id/secrets', { app_id, body }, 'stored'),
     effect,
   }
 }
@@ -102,9 +105,9 @@ function remove(scope: Scope, { kind, owner, name }: Entry): void {
     isDestructive: true,
     text: `The value of this ${kind} is deleted. ${target.effect}`,
     command: (isSecret ? commands.unsetSecret : commands.unsetConfig)(target.name, name),
-    async run() {
-      if (isSecret) await target.setSecrets({ unset: [name] })
-      else await target.setConfig({ config: { [name]: '' } })
+    async run(attempt) {
+      if (isSecret) await target.setSecrets(attempt, { unset: [name] })
+      else await target.setConfig(attempt, { config: { [name]: '' } })
       return `Removed ${name}`
     },
   })
@@ -139,7 +142,7 @@ function Entries({ scope, kind, all }: EntriesProps) {
         {kind === 'secret' ? (
           <Time at={entry.value} />
         ) : (
-          <code class="value">{entry.value.slice(0, 500)}</code>
+          <code class="value">{shortened(entry.value, 500)}</code>
         )}
         {overrider && (
           <small>
@@ -174,20 +177,24 @@ function Entries({ scope, kind, all }: EntriesProps) {
 
 function Edit({ scope, kind, all, entry }: EntriesProps & { entry?: Entry }) {
   const isSecret = kind === 'secret'
-  const name = useSignal(entry?.name ?? '')
+  const typed = useSignal(entry?.name ?? '')
+  // A pasted name often has a space at its end, which would make it a second variable.
+  const name = entry?.name ?? typed.value.trim()
   const value = useSignal(isSecret ? '' : (entry?.value ?? ''))
   const choice = useSignal<string>(entry?.owner ?? (scope.fn ? 'function' : 'app'))
   const owner = choice.value === 'app' ? 'app' : 'function'
   const target = targetOf(scope, owner)
-  const overrider = overriderOf({ kind, owner, name: name.value }, all, scope.fn?.name)
-  const run = async () => {
-    const set = { [name.value]: value.value }
-    const config = value.value === '' ? { empty_config: [name.value] } : { config: set }
-    if (isSecret) await target.setSecrets({ set })
-    else await target.setConfig(config)
-    return `Set ${name.value}${overrider ? `, but ${overrider} overrides it` : ''}`
+  const overrider = overriderOf({ kind, owner, name }, all, scope.fn?.name)
+  const replaces =
+    !entry && all.some(one => one.kind === kind && one.owner === owner && one.name === name)
+  const run = async (attempt: Attempt) => {
+    const set = { [name]: value.value }
+    const config = value.value === '' ? { empty_config: [name] } : { config: set }
+    if (isSecret) await target.setSecrets(attempt, { set })
+    else await target.setConfig(attempt, config)
+    return `Set ${name}${overrider ? `, but ${overrider} overrides it` : ''}`
   }
-  const shown = name.value || 'NAME'
+  const shown = name || 'NAME'
   const command = isSecret
     ? commands.setSecret(target.name, shown)
     : commands.setConfig(target.name, shown, value.value)
@@ -196,8 +203,14 @@ function Edit({ scope, kind, all, entry }: EntriesProps & { entry?: Entry }) {
     app: `Everything in ${targetOf(scope, 'app').title}`,
   }
   return (
-    <Action title={`Set a ${kind} of ${target.title}`} verb="Save" command={command} run={run}>
-      <Field label="Name" value={name} readOnly={entry !== undefined} required />
+    <Action
+      title={`Set a ${kind} of ${target.title}`}
+      verb={replaces ? 'Replace' : 'Save'}
+      command={command}
+      invalid={!entry && /\s/.test(name) ? 'A name cannot include a space.' : undefined}
+      run={run}
+    >
+      <Field label="Name" value={typed} readOnly={entry !== undefined} required />
       <Field
         label="Value"
         value={value}
@@ -211,10 +224,15 @@ function Edit({ scope, kind, all, entry }: EntriesProps & { entry?: Entry }) {
       ) : (
         <Field label="Applies to" value={choice} options={owners} hint={target.effect} />
       )}
+      {replaces && (
+        <Notice tone="warn">
+          The {kind} {name} exists. This replaces its value
+          {isSecret && ', which cannot be read back'}.
+        </Notice>
+      )}
       {overrider && (
         <Notice tone="warn">
-          {scope.fn?.name ?? 'The app'} will not get this value, since {overrider} overrides{' '}
-          {name.value}.
+          {scope.fn?.name ?? 'The app'} will not get this value, since {overrider} overrides {name}.
         </Notice>
       )}
     </Action>

@@ -18,6 +18,7 @@ import { Empty, Loaded, View } from '../ui/layout.tsx'
 import { Memory } from '../ui/memory.tsx'
 import { type Column, currentOffset, Pager, Table } from '../ui/table.tsx'
 import { FirstFunction } from './overview.tsx'
+import { FailedChange } from './rollouts.tsx'
 
 const size = 50
 
@@ -29,6 +30,7 @@ function Version({ fn }: { fn: WireFnMatch }) {
       <span class="muted">
         <Time at={fn.deployed_at} />
       </span>
+      <FailedChange name={fn.function} />
       {fn.is_split && <Badge tone="info">Split</Badge>}
     </span>
   )
@@ -66,7 +68,11 @@ function columnsOf(
     {
       title: 'Code',
       kind: 'number minor',
-      cell: fn => <code class="clip">{shortImage(fn.image)}</code>,
+      cell: fn => (
+        <code class="clip" title={fn.image}>
+          {shortImage(fn.image)}
+        </code>
+      ),
     },
   ]
 }

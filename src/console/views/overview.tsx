@@ -15,13 +15,14 @@ import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
 import { type Query, useQuery } from '../state/query.ts'
 import { identity } from '../state/session.ts'
-import { Badge, Bar, Command, FnLink, State, toneOf } from '../ui/basics.tsx'
+import { Bar, Command, FnLink, State, toneOf } from '../ui/basics.tsx'
 import { Icon } from '../ui/icon.tsx'
 import { Card, Empty, Loaded, View } from '../ui/layout.tsx'
 import { ErrorText } from '../ui/message.tsx'
 import { Table } from '../ui/table.tsx'
 import { RangeChoice, TrafficCharts } from './charts.tsx'
 import { NoCopyNotice } from './no-copy.tsx'
+import { Warnings } from './warnings.tsx'
 
 const shownMax = 8
 
@@ -30,12 +31,16 @@ export function Overview() {
   const total = useQuery(api('GET /fnd/v1/fns/search', { query: { limit: 1 } })).data?.count
   return (
     <View title="Overview" command={commands.status()} actions={total !== 0 && <RangeChoice />}>
-      <Loaded query={status}>{data => <Health status={data} functions={total} />}</Loaded>
+      {status.error ? (
+        <UnknownHealth />
+      ) : (
+        <Loaded query={status}>{data => <Health status={data} functions={total} />}</Loaded>
+      )}
       {status.data && hasOnlyLocalData(status.data) && <LocalVolumes />}
       {total === 0 ? (
         <FirstFunction />
       ) : (
-        <>
+        <div class="stack overview">
           <TrafficCharts />
           <div class="columns split">
             <div class="stack">
@@ -44,7 +49,7 @@ export function Overview() {
             </div>
             <Busiest top={top} />
           </div>
-        </>
+        </div>
       )}
     </View>
   )
@@ -57,9 +62,21 @@ function LocalVolumes() {
   return <NoCopyNotice subject={second ? 'the volumes' : `the volume of ${first.function}`} />
 }
 
+function UnknownHealth() {
+  return (
+    <section class="card health neutral" aria-label="Health">
+      <header>
+        <Icon name="cluster" />
+        <h2 class="grow">The state of the cluster is unknown</h2>
+      </header>
+    </section>
+  )
+}
+
 function Health({ status, functions }: { status: WireStatus; functions: number | undefined }) {
   const { warnings, voters, voters_alive: alive, leader_name: leader } = status.cluster
-  const { state, title } = headlineOf(status.cluster, useCluster().top.data?.items, status.services)
+  const { top, services } = useCluster()
+  const { state, title } = headlineOf(status.cluster, top.data?.items, services)
   const facts = [
     `${alive} of ${counted(voters.length, 'voter')} up`,
     leader === null ? 'No leader' : `Leader ${leader}`,
@@ -72,26 +89,8 @@ function Health({ status, functions }: { status: WireStatus; functions: number |
         <h2 class="grow">{title}</h2>
         <span class="muted">{facts.join(' · ')}</span>
       </header>
-      {warnings.map(({ code, message, hint }, at) => (
-        <div key={at} class="warning">
-          <div class="grow">
-            <p>{sentence(message)}</p>
-            <Remedy hint={hint} />
-          </div>
-          <Badge>{code}</Badge>
-        </div>
-      ))}
+      <Warnings of={warnings} />
     </section>
-  )
-}
-
-function Remedy({ hint }: { hint: string }) {
-  const [, text = hint, command] = /^(.*: )(fnd [^;(]*)$/.exec(hint) ?? []
-  return (
-    <p class="muted">
-      {sentence(text)}
-      {command && <code>{command}</code>}
-    </p>
   )
 }
 
@@ -117,13 +116,24 @@ function Reason({ fn }: { fn: WireRankedFn }) {
 }
 
 function Attention({ top }: { top: Query<WireTop> }) {
-  const { services } = useCluster()
+  const { services, warnings } = useCluster()
   const troubled = services.filter(isTrouble)
   const others = withoutStopped(top.data?.items ?? [], services)
     .filter(fn => problemOf(fn) || fn.queue_failed > 0)
     .filter(fn => !troubled.some(one => one.fn_id === fn.fn_id && one.type === 'web'))
   const all = [
     ...troubled.map(one => ({ ...one, why: sentence(one.reason) })),
+    ...warnings.flatMap(({ code, subject = '' }) =>
+      code === 'rollout-failed'
+        ? {
+            fn_id: subject,
+            function: subject,
+            type: code,
+            state: 'change-failed',
+            why: 'It runs as before its last change.',
+          }
+        : [],
+    ),
     ...others.map(fn => ({
       ...fn,
       type: '',
@@ -146,9 +156,13 @@ function Attention({ top }: { top: Query<WireTop> }) {
               { title: 'Why', kind: 'wrap', cell: fn => fn.why },
             ]}
             empty={
-              <Empty icon="ok" title="Nothing needs attention">
-                Nothing is failing, and no queue is behind.
-              </Empty>
+              top.error ? (
+                <Empty title="Unknown" />
+              ) : (
+                <Empty icon="ok" title="Nothing needs attention">
+                  Nothing is failing, and no queue is behind.
+                </Empty>
+              )
             }
           />
         )}

@@ -2,8 +2,9 @@ import type { WireSchedule } from '../../wire/schedules.ts'
 import { commands } from '../lib/commands.ts'
 import { capitalised, counted, localTime, shortTime } from '../lib/format.ts'
 import { href } from '../lib/route.ts'
-import { api, request } from '../state/api.ts'
+import { api } from '../state/api.ts'
 import { route } from '../state/location.ts'
+import { nowMs } from '../state/page.ts'
 import { useQuery } from '../state/query.ts'
 import { can } from '../state/session.ts'
 import { Button, Command, FnLink, State, Time, toneOf } from '../ui/basics.tsx'
@@ -29,8 +30,8 @@ function ScheduleButton({ action, of }: { action: keyof typeof actions; of: Wire
       verb,
       text,
       command: commands.schedule(action, of.function, of.name),
-      async run() {
-        await request(`POST /fnd/v1/fns/:fn_id/schedules/:name/${action}`, {
+      async run(attempt) {
+        await attempt.change(`POST /fnd/v1/fns/:fn_id/schedules/:name/${action}`, {
           fn_id: of.fn_id,
           name: of.name,
         })
@@ -50,7 +51,7 @@ function NextStarts({
   of: WireSchedule
 }) {
   if (paused) return <State of="paused" />
-  const times = starts.map(at => shortTime(at, zone))
+  const times = starts.map(at => shortTime(at, zone, nowMs.peek()))
   return (
     <div class="lines">
       <Time at={starts[0]} absent="Never" />
@@ -87,7 +88,7 @@ const columns = (): (Column<WireSchedule> | false)[] => [
     cell: one => (
       <div class="lines">
         <FnLink name={one.function} />
-        <small>{one.name}</small>
+        <small class="part">{one.name}</small>
       </div>
     ),
   },
@@ -134,7 +135,11 @@ export function Schedules() {
     </Empty>
   )
   return (
-    <View title="Schedules" command={commands.schedules()}>
+    <View
+      title="Schedules"
+      command={commands.schedules()}
+      needs={{ deploy: 'Running or pausing a schedule' }}
+    >
       <section class="card" aria-label="Schedules">
         <header>
           <Filter param="search" label="Search schedules" isSearch />

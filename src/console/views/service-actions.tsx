@@ -1,30 +1,28 @@
 /** Restarts, stops and starts a service together with its workers. */
 import { commands } from '../lib/commands.ts'
-import { sentence } from '../lib/format.ts'
-import { errorOf, request } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
 import { can } from '../state/session.ts'
-import { Button, Notice } from '../ui/basics.tsx'
-import { Action, openDialog } from '../ui/dialog.tsx'
+import { Button } from '../ui/basics.tsx'
+import { ask } from '../ui/dialog.tsx'
 
 const changes = {
   restart: {
     verb: 'Restart',
-    begun: 'Restarting',
+    done: 'Restarted',
     effect:
       'Its instances and workers are replaced, and the old ones serve until the new ones are ' +
       'ready. A service with a volume stops first, so its clients wait.',
   },
   stop: {
     verb: 'Stop',
-    begun: 'Stopping',
+    done: 'Stopped',
     effect:
       'Visitors get 503, its private ports refuse clients, queued calls wait, and its workers ' +
       'end. Its volume and its settings stay.',
   },
   start: {
     verb: 'Start',
-    begun: 'Starting',
+    done: 'Started',
     effect:
       'It takes requests again, and its workers and queued calls run. A finished service runs again.',
   },
@@ -38,41 +36,24 @@ interface Service {
   name: string
 }
 
-/** Names a database outside a volume, which ends with its instance. */
-function findLosses({ fnId }: Service): Promise<string[]> {
-  return request('GET /fnd/v1/discards', { query: { fn_ids: fnId, restart: 'true' } }).then(
-    ({ items }) => items.map(({ warning }) => sentence(warning.replace(/^warning: /, ''))),
-    cause => [
-      `It is unknown whether data outside a volume would be lost. ${errorOf(cause).message}`,
-    ],
-  )
-}
-
-async function askFor(change: Change, service: Service): Promise<void> {
-  const { verb, begun, effect } = changes[change]
-  const { fnId: fn_id, name } = service
-  const losses = change === 'start' ? [] : await findLosses(service)
-  const run = async () => {
-    if (change === 'restart') await request('POST /fnd/v1/fns/:fn_id/restart', { fn_id, body: {} })
-    else await request(`POST /fnd/v1/fns/:fn_id/${change}`, { fn_id })
-    return `${begun} ${name}`
-  }
-  openDialog(
-    <Action
-      title={`${verb} ${name}?`}
-      verb={verb}
-      command={commands.service(change, name)}
-      isDestructive={change === 'stop' || losses.length > 0}
-      run={run}
-    >
-      <p>{effect}</p>
-      {losses.map(text => (
-        <Notice key={text} tone="bad">
-          {text}
-        </Notice>
-      ))}
-    </Action>,
-  )
+function askFor(change: Change, { fnId: fn_id, name }: Service): void {
+  const { verb, done, effect } = changes[change]
+  ask({
+    title: `${verb} ${name}?`,
+    verb,
+    text: effect,
+    command: commands.service(change, name),
+    isDestructive: change === 'stop',
+    async run(attempt) {
+      if (change === 'restart')
+        await attempt.change('POST /fnd/v1/fns/:fn_id/restart', { fn_id, body: {} }, 'running')
+      else {
+        const expectation = change === 'stop' ? 'stopped' : 'running'
+        await attempt.change(`POST /fnd/v1/fns/:fn_id/${change}`, { fn_id }, expectation)
+      }
+      return `${done} ${name}`
+    },
+  })
 }
 
 /** Empty for a function with a handler, unless it was stopped. */
@@ -88,7 +69,7 @@ export function ServiceActions(service: Service) {
         <Button
           key={change}
           label={`${changes[change].verb} ${service.name}`}
-          onClick={() => void askFor(change, service)}
+          onClick={() => askFor(change, service)}
         >
           {changes[change].verb}
         </Button>

@@ -2,12 +2,12 @@
 
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from 'preact/hooks'
 import { capitalised, localTime } from '../lib/format.ts'
-import { headlineOf } from '../lib/problems.ts'
+import { headlineOf, servicesOf } from '../lib/problems.ts'
 import { href } from '../lib/route.ts'
 import { api, token } from '../state/api.ts'
 import { ClusterContext, useCluster } from '../state/cluster.ts'
 import { route } from '../state/location.ts'
-import { isSelecting, theme, toggleTheme } from '../state/page.ts'
+import { theme, toggleTheme } from '../state/page.ts'
 import { gaps, useQuery } from '../state/query.ts'
 import { can, identity, signOut } from '../state/session.ts'
 import { Button, Notice, State } from '../ui/basics.tsx'
@@ -66,12 +66,13 @@ function focusSearch(event: KeyboardEvent): void {
 }
 
 export function Shell() {
-  const status = useQuery(api('GET /fnd/v1/status'))
-  const nodes = useQuery(api('GET /fnd/v1/nodes'))
+  const status = useQuery(api('GET /fnd/v1/status'), { isUrgent: true })
+  const nodes = useQuery(api('GET /fnd/v1/nodes'), { isUrgent: true })
   const main = useRef<HTMLElement>(null)
   const place = route.value.path.join('/')
   const ranking = api('GET /fnd/v1/top', { query: { window: '15m', limit: 1000 } })
-  const top = useQuery(ranking, { keepsData: true, version: place })
+  const top = useQuery(ranking, { keepsData: true, version: place, isUrgent: true })
+  const services = status.data ? servicesOf(status.data) : []
   const firstPlace = useRef<string | undefined>(place)
   useLayoutEffect(() => {
     if (place === firstPlace.current) return
@@ -88,7 +89,7 @@ export function Shell() {
     }
   }, [])
   return (
-    <ClusterContext.Provider value={{ status, nodes, top }}>
+    <ClusterContext.Provider value={{ status, nodes, top, services }}>
       <div class="shell">
         <button type="button" class="button skip" onClick={() => main.current?.focus()}>
           Skip to content
@@ -105,9 +106,10 @@ export function Shell() {
 }
 
 function Sidebar() {
-  const { status, top } = useCluster()
-  const headline =
-    status.data && headlineOf(status.data.cluster, top.data?.items, status.data.services)
+  const { status, top, services } = useCluster()
+  const headline = status.error
+    ? undefined
+    : status.data && headlineOf(status.data.cluster, top.data?.items, services)
   const [current = 'overview'] = route.value.path
   const { name, role, app } = identity.value ?? {}
   const other = theme.value === 'dark' ? 'light' : 'dark'
@@ -128,14 +130,19 @@ function Sidebar() {
               aria-current={section === current ? 'page' : undefined}
             >
               <Icon name={section} />
-              {section === 'functions' ? 'Services, functions' : capitalised(section)}
+              {section === 'functions' ? (
+                <span>
+                  Services<span class="more">, functions</span>
+                </span>
+              ) : (
+                capitalised(section)
+              )}
             </a>
           ))}
       </nav>
-      <div class="pulse" title={headline?.title}>
-        <State of={(!status.error && headline?.state) || 'unknown'} />
-        <small>{isSelecting.value ? 'Updates wait while text is selected' : ''}</small>
-      </div>
+      <a class="pulse" href={href([])} title={headline?.title}>
+        <State of={headline?.state ?? 'unknown'} />
+      </a>
       <div class="account">
         <div class="grow">
           <strong>{name}</strong>

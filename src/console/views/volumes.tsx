@@ -1,12 +1,15 @@
 import { pathsText, usersOf } from '../../volumes/messages/sharing-texts.ts'
 import { withoutMostFrequent } from '../../volumes/messages/snapshot-list.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
+import { commands } from '../lib/commands.ts'
 import { bytes, duration } from '../lib/format.ts'
 import { appOf } from '../lib/route.ts'
 import { api } from '../state/api.ts'
 import { useCluster } from '../state/cluster.ts'
 import { useQuery } from '../state/query.ts'
-import { Badge, FnLink, Meter, Time, type Tone } from '../ui/basics.tsx'
+import { can } from '../state/session.ts'
+import { Badge, Button, FnLink, Meter, Time, type Tone } from '../ui/basics.tsx'
+import { ask } from '../ui/dialog.tsx'
 import { Card, Empty, Loaded } from '../ui/layout.tsx'
 import { Table } from '../ui/table.tsx'
 
@@ -79,9 +82,21 @@ export function Volumes({ app, fn }: { app?: string; fn?: string }) {
 export function Snapshots({ name }: { name: string }) {
   const [app = '', fn = ''] = name.split('/')
   const snapshots = useQuery(api('GET /fnd/v1/volumes/:app/:fn/snapshots', { app, fn }))
+  const take = () =>
+    ask({
+      title: `Take a snapshot of ${name}?`,
+      verb: 'Take snapshot',
+      text: 'The app pauses for a moment while its files are copied.',
+      command: commands.snapshot(name),
+      async run(attempt) {
+        const taken = await attempt.change('POST /fnd/v1/volumes/:app/:fn/snapshots', { app, fn })
+        return `Took snapshot ${taken.number} of ${name}`
+      },
+    })
   return (
     <Card
       title="Snapshots"
+      actions={can('deploy') && <Button onClick={take}>Take snapshot</Button>}
       note={`To go back: fnd volumes restore ${name} <snapshot>, or --at <time>`}
     >
       <Loaded query={snapshots}>

@@ -39,5 +39,16 @@ export function describeReleaseFiles({ files, profiles }: Described): string {
   return [...files, ...profiles.map(name => `--profile ${name}`)].join(' ')
 }
 
+interface Undone {
+  readonly action: 'create' | 'update' | 'delete' | 'keep'
+  readonly name: string
+  readonly details: readonly string[]
+}
+
+export function describeRollbackChange({ action, name, details }: Undone): string {
+  const verb = { create: ' comes back', delete: ' is removed', update: '', keep: '' }[action]
+  return `${name}${verb}${details.length > 0 ? `: ${details.join(', ')}` : ''}`
+}
+
 /** In the refusal to undo an app's first deploy, which has no error code of its own. */
 export const nothingBeforeText = 'had nothing to run before'

@@ -5,6 +5,7 @@ import type { Annotations } from '../objects.ts'
 import { functionSettings } from '../settings/function-settings.ts'
 import { readSettings } from '../settings/setting.ts'
 import { isKeptRunning, type ProcessCounts } from '../settings/setting-types.ts'
+import { isOneOffType } from './state.ts'
 
 /** The counts that the function's setting names, which may include types that it lacks. */
 export function givenCountsOf(annotations: Annotations): ProcessCounts {
@@ -25,9 +26,4 @@ export function workerNamesOf(counts: ProcessCounts): string[] {
   return [...counts]
     .filter(([type]) => !isOneOffType(type))
     .flatMap(([type, length]) => Array.from({ length }, (_, at) => `${type}.${at + 1}`))
-}
-
-/** Procfiles list these for commands that are run by hand or once, so they are expected to exit. */
-export function isOneOffType(type: string): boolean {
-  return ['postdeploy', 'migrate', 'console'].includes(type)
 }

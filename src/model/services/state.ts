@@ -44,3 +44,8 @@ export function serviceText(one: Described): string {
 
 /** In the reason of a start that its health command has failed. Peers send only that text. */
 export const notPassedText = 'did not pass'
+
+/** Procfiles list these for commands that are run by hand or once, so they are expected to exit. */
+export function isOneOffType(type: string): boolean {
+  return ['postdeploy', 'migrate', 'console'].includes(type)
+}

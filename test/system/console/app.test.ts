@@ -3,7 +3,6 @@ import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from 
 import type { Browser } from 'playwright-core'
 import type { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
-import { until } from '../../until.ts'
 import { startBrowser } from '../clients/browser.ts'
 import { databaseFiles, siteFiles } from './database.ts'
 import { loginLink, startCluster } from './setup.ts'
@@ -58,25 +57,27 @@ test('a service is restarted, stopped and started from the page of its app', asy
   const instanceId = async () => (await work.json('fns show blog/web')).instances[0]?.id
   const first = await instanceId()
   await tab.go('/apps/blog')
-  await tab.act('Restart blog/web', 'fnd restart blog/web', 'Restarting blog/web')
-  await until(
-    async () => ![first, undefined].includes(await instanceId()),
-    'a new instance',
-    60_000,
-  )
-  await tab.act('Stop blog/web', 'fnd stop blog/web', 'Stopping blog/web')
+  await tab.act('Restart blog/web', 'fnd restart blog/web', 'Restarted blog/web')
+  expect([first, undefined]).not.toContain(await instanceId())
+  await tab.act('Stop blog/web', 'fnd stop blog/web', 'Stopped blog/web')
   expect(await statusOf('blog/web/')).toBe(503)
-  await tab.act('Start blog/web', 'fnd start blog/web', 'Starting blog/web')
+  await tab.act('Start blog/web', 'fnd start blog/web', 'Started blog/web')
   expect(await statusOf('blog/web/')).toBe(200)
 })
 
-test('a restart first names a database that it would discard', async () => {
+test('a stop or a restart first names a database that it would discard', async () => {
   await work.ok('deploy site --app wiki --name web')
   expect(await statusOf('wiki/web/save')).toBe(200)
   await tab.go('/functions/wiki/web')
-  await tab.button('Restart wiki/web').click()
-  await tab.sees('pages.db', tab.page.getByRole('dialog').getByRole('alert'))
+  tab.expected = /status of 409/
+  await tab.begin('Stop wiki/web')
+  await tab.sees('pages.db', tab.dialog.getByRole('alert'))
   await tab.page.keyboard.press('Escape')
+  await tab.begin('Restart wiki/web')
+  await tab.sees('pages.db', tab.page.getByRole('dialog').getByRole('alert'))
+  await tab.hasFocus(tab.button('Close'))
+  await tab.button('Restart and discard').click()
+  await tab.sees('Restarted wiki/web')
 })
 
 test("the overview and a database's page say that its data is only on this machine", async () => {

@@ -515,7 +515,7 @@ async function loseQuorum(): Promise<void> {
   await tab.page.route('**/v1/**', route => route.fulfill({ status: 503 }))
   await tab.revisit()
   await tab.sees('Some data is stale')
-  await tab.sees('The cluster has no quorum')
+  await tab.sees('The state of the cluster is unknown')
 }
 
 test(

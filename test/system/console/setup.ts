@@ -1,7 +1,12 @@
 /** Named nodes for the console, a function, and requests to them. */
+
 import { connect, createServer } from 'node:net'
+import type { Browser } from 'playwright-core'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
+import { Workspace } from '../../deploy/workspace.ts'
 import { binary, type Fnd } from '../../e2e/fnd.ts'
+import { startBrowser } from '../clients/browser.ts'
+import { Tab } from './tab.ts'
 
 export const source = (version: number) => `export default { async fetch(request) {
   const body = await request.text()
@@ -68,4 +73,22 @@ export async function deployMany(node: Fnd): Promise<void> {
   for (let at = 0; at < 10; at++) {
     await node.api('POST', '/fnd/v1/projects', { name: `many${at}`, functions })
   }
+}
+
+/** One node with a project's files, and a tab that is signed in. */
+export interface Scene extends AsyncDisposable {
+  readonly node: Fnd
+  readonly browser: Browser
+  readonly work: Workspace
+  readonly tab: Tab
+}
+
+export async function startScene(files: Record<string, string>): Promise<Scene> {
+  await using stack = new AsyncDisposableStack()
+  const browser = stack.use(await startBrowser())
+  const node = stack.use(await startCluster(['n1'])).node(0)
+  const work = stack.use(new Workspace(node, files))
+  const tab = await Tab.open(browser, await loginLink(node))
+  const owned = stack.move()
+  return { node, browser, work, tab, [Symbol.asyncDispose]: () => owned.disposeAsync() }
 }

@@ -8,6 +8,9 @@ export class Tab {
   /** Exceptions, violations of the policy, alerts, and requests that leave `base`. */
   readonly problems: string[] = []
 
+  /** The error statuses and network errors that the test provokes. */
+  expected = /status of (401|404|503)/
+
   constructor(page: Page, base: string) {
     this.page = page
     page.setDefaultTimeout(60_000)
@@ -15,7 +18,8 @@ export class Tab {
     page.on('dialog', dialog => this.problems.push(`alert: ${dialog.message()}`))
     page.on('console', message => {
       // Chromium logs every response with an error status, which some tests provoke.
-      const isStatus = /^Failed to load resource: .* status of (401|404|503)/.test(message.text())
+      const isStatus =
+        /^Failed to load resource/.test(message.text()) && this.expected.test(message.text())
       if (message.type() === 'error' && !isStatus) this.problems.push(message.text())
     })
     page.on('request', request => {
@@ -77,6 +81,29 @@ export class Tab {
     return within.getByText(text).first().waitFor()
   }
 
+  get dialog(): Locator {
+    return this.page.getByRole('dialog')
+  }
+
+  /** Opens an action, fills it in and confirms it, but does not wait for its outcome. */
+  async begin(button: string, fields: Record<string, string> = {}): Promise<void> {
+    await this.button(button).click()
+    await this.#fill(fields)
+    await this.submit()
+  }
+
+  submit(): Promise<void> {
+    return this.dialog.locator('button[type=submit]').click()
+  }
+
+  async #fill(fields: Record<string, string>): Promise<void> {
+    for (const [label, value] of Object.entries(fields)) {
+      const field = this.dialog.getByLabel(label, { exact: true })
+      const isSelect = await field.evaluate(element => element.tagName === 'SELECT')
+      await (isSelect ? field.selectOption(value) : field.fill(value))
+    }
+  }
+
   /** Opens an action, fills it in, checks what it says, confirms it, and waits for `result`. */
   async act(
     button: string,
@@ -85,19 +112,17 @@ export class Tab {
     fields: Record<string, string> = {},
     says: readonly string[] = [],
   ) {
-    const dialog = this.page.getByRole('dialog')
+    const { dialog } = this
     await this.button(button).click()
-    for (const [label, value] of Object.entries(fields)) {
-      const field = dialog.getByLabel(label, { exact: true })
-      const isSelect = await field.evaluate(element => element.tagName === 'SELECT')
-      await (isSelect ? field.selectOption(value) : field.fill(value))
-    }
+    await this.#fill(fields)
     for (const text of says) await this.sees(text, dialog)
     await this.sees(command, dialog.locator('.command'))
     expect(await dialog.locator('.command code').textContent()).toBe(command)
-    await dialog.locator('button[type=submit]').click()
+    await this.submit()
     await dialog.locator('button[type=submit]').waitFor({ state: 'detached' })
     await this.sees(result)
+    // A success keeps its dialog open if the server has added a warning or a note.
+    if ((await dialog.locator('.notice.info').count()) > 0) await this.button('Done').click()
   }
 
   /** Returns the serious violations of accessibility. */

@@ -5,8 +5,9 @@ import {
   describeReleaseChanges,
   describeReleaseFiles,
   describeReleaseState,
+  describeRollbackChange,
 } from '../../../model/releases/text.ts'
-import type { ProjectChange, RollbackInput, WireRollback } from '../../../wire/deploys.ts'
+import type { RollbackInput, WireRollback } from '../../../wire/deploys.ts'
 import type { WireApp } from '../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../wire/versions.ts'
 import { sendChange } from '../../changes.ts'
@@ -88,7 +89,7 @@ async function planAndUndo(
   const target = items.find(({ number }) => number === to)
   if (hasChanges(plan) && target !== undefined)
     terminal.note(printable(`rolling ${app.name} back to release ${to}${describeOrigin(target)}`))
-  for (const change of plan.changes) terminal.note(printable(describeChange(change)))
+  for (const change of plan.changes) terminal.note(printable(`  ${describeRollbackChange(change)}`))
   await confirmRollback(session, plan.warnings)
   const first = to ?? (plan.failed_tries.at(-1) ?? deploy).number - 1
   const undone = items.filter(one => one.number > first && one.undone_by === null)
@@ -158,11 +159,6 @@ async function undo(
     throw error
   }
   return result
-}
-
-function describeChange({ action, name, details }: ProjectChange): string {
-  const verb = { create: ' comes back', delete: ' is removed', update: '', keep: '' }[action]
-  return `  ${name}${verb}${details.length > 0 ? `: ${details.join(', ')}` : ''}`
 }
 
 /** `undone` begins with the newest. */

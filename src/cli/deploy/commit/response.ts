@@ -8,10 +8,11 @@ import { nounOf } from '../../../model/fn-noun.ts'
 import { roleOf } from '../../../model/services/order.ts'
 import { isStartFailure } from '../../../model/services/start-failure.ts'
 import type { ResultOf } from '../../../wire/routes.ts'
-import type { Change } from '../../changes.ts'
 import type { FndClient } from '../../client.ts'
 import { kindOfUpload } from '../../fn-kinds.ts'
 import { volumePathsOf } from '../../objects.ts'
+import { rootWarning } from '../../output/start-text.ts'
+import type { Change } from '../../rollouts.ts'
 import { hasCode } from '../../server-errors.ts'
 import type { Session } from '../../session.ts'
 import { pathConflictError } from '../plan/conflicts.ts'
@@ -19,13 +20,7 @@ import { wantsNode } from '../plan/runtime.ts'
 import { ownSecretCommand } from '../plan/secrets.ts'
 import { deployedFrom } from '../report/deployed.ts'
 import type { Committed, DeployRequest, UploadedFn } from '../types.ts'
-import {
-  functionFailure,
-  rootWarning,
-  serviceFailure,
-  storedText,
-  withMisfits,
-} from './start-failure.ts'
+import { functionFailure, serviceFailure, storedText, withMisfits } from './start-failure.ts'
 
 export type ProjectResult = ResultOf<'POST /fnd/v1/projects'>
 

@@ -10,7 +10,7 @@ import { hostRefusalHintFor } from '../../../model/network/host-access.ts'
 import { reachedLimitHintFor } from '../../../model/services/reached-limits.ts'
 import { brokenRootHintFor } from '../../../model/services/start-failure.ts'
 import { volumeFlagsWith } from '../../../model/volumes/volume-settings.ts'
-import { plainText } from '../../output/terminal-text.ts'
+import { reportOf, runOnceHint } from '../../output/start-text.ts'
 
 /** What hints need to know about the function. */
 export interface HintContext {
@@ -123,9 +123,6 @@ const containerHints: typeof causeHints = {
   'no-response': `name its HTTP port with --port; ${causeHints['no-response']}`,
 }
 
-export const runOnceHint =
-  'it must stay in the foreground; for an image that is meant to end, set run_once: true'
-
 const healthCommandHint =
   'if it starts slowly, raise --start-timeout; to turn the check off, set health_command: []'
 
@@ -204,11 +201,6 @@ export function serviceFailure(subject: string, failed: FailedStart): CliError {
   return new CliError('failed', lines.join('\n'), { code, hint: hintFor(failure, failed) })
 }
 
-export function reportOf({ reason, output }: Pick<StartFailure, 'reason' | 'output'>): string {
-  const lines = output === '' ? [] : output.split(/\r?\n/)
-  return [reason, ...lines.map(line => `  ${plainText(line.replaceAll('\t', '  '))}`)].join('\n')
-}
-
 function hintFor(
   { cause, reason, output, exit_code, runtime, private_port, exposed = [] }: StartFailure,
   failed: FailedStart,
@@ -252,11 +244,4 @@ function writeHint(output: string, volumes: readonly string[]): string | undefin
   const dir = missingVolumeIn(output)
   if (dir === undefined) return undefined
   return `it can write only to its project, $HOME and $TMPDIR; add a directory with ${volumeFlagsWith(volumes, dir)}`
-}
-
-export function rootWarning(subject: string, status: number): string {
-  return (
-    `warning: ${subject} responded to GET / with ${status}; see fnd logs, ` +
-    'and set --health-path to refuse such a change'
-  )
 }

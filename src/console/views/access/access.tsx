@@ -66,7 +66,12 @@ const columns: Column<AuditRow>[] = [
   { title: 'Actor', cell: ({ main }) => <span class="name">{main.actor}</span> },
   {
     title: 'Target',
-    cell: ({ main }) => auditTarget(main) && <span class="clip">{auditTarget(main)}</span>,
+    cell: ({ main }) =>
+      auditTarget(main) && (
+        <span class="clip" title={auditTarget(main)}>
+          {auditTarget(main)}
+        </span>
+      ),
   },
   { title: 'Summary', kind: 'wrap', cell: row => <Summary {...row} /> },
   { title: 'From', kind: 'minor', cell: ({ main }) => <span class="muted">{main.address}</span> },

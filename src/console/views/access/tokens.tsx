@@ -3,7 +3,8 @@ import { namesOfCreated } from '../../../model/created-tokens.ts'
 import type { WireAccessToken } from '../../../wire/access.ts'
 import { commands } from '../../lib/commands.ts'
 import { href } from '../../lib/route.ts'
-import { api, request } from '../../state/api.ts'
+import { api } from '../../state/api.ts'
+import type { Attempt } from '../../state/attempt.ts'
 import { useQuery } from '../../state/query.ts'
 import { identity } from '../../state/session.ts'
 import { Badge, Button, Command, Notice, State, Time } from '../../ui/basics.tsx'
@@ -19,9 +20,9 @@ function Revoke({ token: { name, created } }: { token: WireAccessToken }) {
   const others = namesOfCreated(created)
   const ended = keeps.value ? [name] : [name, ...others]
   const own = ended.find(one => one === identity.value?.name)
-  const run = async () => {
+  const run = async (attempt: Attempt) => {
     const query = { keep_created: keeps.value ? 'true' : undefined }
-    await request('DELETE /fnd/v1/tokens/:name', { name, query })
+    await attempt.change('DELETE /fnd/v1/tokens/:name', { name, query })
     return `Revoked ${ended.join(', ')}`
   }
   return (
@@ -71,7 +72,7 @@ const columns: Column<WireAccessToken>[] = [
     title: 'Role',
     cell: ({ role }) => <Badge tone={role === 'admin' ? 'info' : 'neutral'}>{role}</Badge>,
   },
-  { title: 'App', cell: ({ app }) => <span class={app ? 'clip' : 'muted'}>{app ?? 'All'}</span> },
+  { title: 'App', cell: ({ app }) => <span class={app ? 'name' : 'muted'}>{app ?? 'All'}</span> },
   { title: 'Last used', cell: one => <Time at={one.last_used_at} absent="Never" /> },
   {
     title: 'Expires',
@@ -140,8 +141,8 @@ function Create() {
   const [name, role, app, ttl] = [useSignal(''), useSignal('read'), useSignal(''), useSignal('90d')]
   const isAdmin = role.value === 'admin'
   const options = { role: role.value, app: isAdmin ? '' : app.value.trim(), ttl: ttl.value }
-  const run = async () => {
-    const { token = '', warning } = await request('POST /fnd/v1/tokens', {
+  const run = async (attempt: Attempt) => {
+    const { token = '', warning } = await attempt.change('POST /fnd/v1/tokens', {
       body: {
         name: name.value,
         role: options.role,

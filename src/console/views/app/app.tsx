@@ -1,13 +1,16 @@
 import type { WireApp } from '../../../wire/objects.ts'
 import { commands } from '../../lib/commands.ts'
 import { href } from '../../lib/route.ts'
+import { api } from '../../state/api.ts'
 import { useAppNamed } from '../../state/cluster.ts'
+import { useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Facts, Time } from '../../ui/basics.tsx'
 import { Card, Loaded, View } from '../../ui/layout.tsx'
 import { TrafficCharts } from '../charts.tsx'
 import { Environment } from '../environment.tsx'
 import { FunctionList } from '../functions.tsx'
+import { RolloutNotices } from '../rollouts.tsx'
 import { currentTab, TabBar } from '../tab-bar.tsx'
 import { Volumes } from '../volumes.tsx'
 import { Deploys } from './deploys.tsx'
@@ -36,6 +39,7 @@ export function AppView({ name }: { name: string }) {
       parent={{ title: 'Apps', href: href(['apps']) }}
       command={commands.showApp(name)}
       actions={links}
+      needs={{ deploy: 'A change' }}
     >
       <Loaded query={useAppNamed(name)}>{app => <Tabs key={app.id} app={app} />}</Loaded>
     </View>
@@ -44,9 +48,11 @@ export function AppView({ name }: { name: string }) {
 
 function Tabs({ app }: { app: WireApp }) {
   const tab = currentTab(tabs)
+  const rollouts = useQuery(api('GET /fnd/v1/apps/:app_id/rollouts', { app_id: app.id }))
   return (
     <div class="stack">
       <TabBar label="App" tabs={tabs} />
+      <RolloutNotices of={rollouts.data?.items} />
       {tab === 'activity' && (
         <>
           <AppSummary app={app} />

@@ -16,6 +16,7 @@ import { Filter } from '../../ui/fields.tsx'
 import { Empty, Loaded, View } from '../../ui/layout.tsx'
 import { type Column, CursorPager, Table } from '../../ui/table.tsx'
 import { FirstFunction } from '../overview.tsx'
+import { FailedChange } from '../rollouts.tsx'
 import { QuotaMeter } from './quota.tsx'
 
 function columnsOf(
@@ -34,7 +35,12 @@ function columnsOf(
     const isKnown = top && (byApp.has(app.id) || top.count === top.items.length)
     const own = services.filter(one => one.app_id === app.id)
     if (!isKnown && own.length === 0) return absent()
-    return <State of={stateOf(byApp.get(app.id) ?? [], own)} />
+    return (
+      <span class="row">
+        <State of={stateOf(byApp.get(app.id) ?? [], own)} />
+        <FailedChange name={app.name} />
+      </span>
+    )
   }
   const quota = (app: WireApp) => {
     const quotaMb = quotaOf(app)

@@ -8,9 +8,12 @@ import type { WireDeployRecord } from '../../../wire/versions.ts'
 import { none } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'
 import { useQuery } from '../../state/query.ts'
-import { Badge, Time } from '../../ui/basics.tsx'
+import { can } from '../../state/session.ts'
+import { Badge, Button, Time } from '../../ui/basics.tsx'
+import { openDialog } from '../../ui/dialog.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
+import { RollBack } from './roll-back.tsx'
 
 const columns: Column<WireDeployRecord>[] = [
   {
@@ -24,7 +27,7 @@ const columns: Column<WireDeployRecord>[] = [
       )
     },
   },
-  { title: 'Changed', cell: describeReleaseChanges },
+  { title: 'Changed', kind: 'wrap', cell: describeReleaseChanges },
   { title: 'Author', cell: one => one.author },
   {
     title: 'Commit',
@@ -40,6 +43,28 @@ const columns: Column<WireDeployRecord>[] = [
   { title: 'Saved', cell: one => <Time at={one.created_at} /> },
 ]
 
+function isRelease({ kind, incomplete }: WireDeployRecord): boolean {
+  return !incomplete && kind !== 'unfinished' && kind !== 'record'
+}
+
+/** The newest release is a target only if an unfinished deploy has come after it. */
+function actionsOf(app: WireApp, newest: WireDeployRecord | undefined): Column<WireDeployRecord> {
+  return {
+    title: 'Actions',
+    kind: 'actions',
+    cell: one =>
+      one !== newest &&
+      isRelease(one) && (
+        <Button
+          label={`Roll back to release ${one.number}`}
+          onClick={() => openDialog(<RollBack app={app} to={one.number} />)}
+        >
+          Roll back
+        </Button>
+      ),
+  }
+}
+
 export function Deploys({ app }: { app: WireApp }) {
   const query = useQuery(api('GET /fnd/v1/apps/:app_id/deploys', { app_id: app.id }))
   return (
@@ -49,7 +74,7 @@ export function Deploys({ app }: { app: WireApp }) {
           <Table
             rows={items}
             keyOf={one => one.number}
-            columns={columns}
+            columns={[...columns, can('deploy') && actionsOf(app, items[0])]}
             empty={<Empty title="No releases" />}
           />
         )}

@@ -3,7 +3,8 @@ import type { WireApp } from '../../../wire/objects.ts'
 import { commands } from '../../lib/commands.ts'
 import { count } from '../../lib/format.ts'
 import { quotaAnnotation, quotaOf } from '../../lib/limits.ts'
-import { api, request } from '../../state/api.ts'
+import { api } from '../../state/api.ts'
+import type { Attempt } from '../../state/attempt.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
@@ -28,7 +29,11 @@ export function Quota({ app }: { app: WireApp }) {
     </Button>
   )
   return (
-    <Card title="Memory quota" note={quotaMb && 'By node'} actions={edit}>
+    <Card
+      title="Memory quota"
+      note={quotaMb && (edit ? 'By node' : 'By node. A change needs the role admin.')}
+      actions={edit}
+    >
       {quotaMb ? (
         <Use appId={app.id} quotaMb={quotaMb} />
       ) : (
@@ -61,9 +66,13 @@ function Use({ appId, quotaMb }: { appId: string; quotaMb: number }) {
 function EditQuota({ app }: { app: WireApp }) {
   const text = useSignal(String(quotaOf(app) ?? ''))
   const mb = text.value.trim()
-  const run = async () => {
+  const run = async (attempt: Attempt) => {
     const annotations = { [quotaAnnotation]: mb && Number(mb) }
-    await request('PUT /v2/apps/:app_id', { app_id: app.id, body: { annotations } })
+    await attempt.change(
+      'PUT /v2/apps/:app_id',
+      { app_id: app.id, body: { annotations } },
+      'stored',
+    )
     return `${mb ? 'Set' : 'Removed'} the quota of ${app.name}`
   }
   return (

@@ -2,7 +2,7 @@ import type { WireApp } from '../../../wire/objects.ts'
 import type { RedisReport } from '../../../wire/redis.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, count, none } from '../../lib/format.ts'
-import { ApiError, api, request } from '../../state/api.ts'
+import { ApiError, api } from '../../state/api.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
@@ -18,8 +18,10 @@ function enable({ id, name }: WireApp): void {
     verb: 'Enable',
     text: 'The app gets REDIS_URL, and its running instances are replaced.',
     command: commands.enableRedis(name),
-    run: () =>
-      request('PUT /fnd/v1/apps/:app_id/redis', { app_id: id }).then(() => 'Enabled Redis'),
+    async run(attempt) {
+      await attempt.change('PUT /fnd/v1/apps/:app_id/redis', { app_id: id }, 'stored')
+      return 'Enabled Redis'
+    },
   })
 }
 

@@ -15,6 +15,7 @@ import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { type Column, currentOffset, Pager, Table } from '../../ui/table.tsx'
 import { noQuorum } from '../app/redis.tsx'
 import { Volumes } from '../volumes.tsx'
+import { Warnings } from '../warnings.tsx'
 import { AddNode, Nodes } from './nodes.tsx'
 import { Offsite } from './offsite.tsx'
 
@@ -32,7 +33,13 @@ export function Cluster() {
     </Button>
   )
   return (
-    <View title="Cluster" command={commands.nodes()} actions={add}>
+    <View
+      title="Cluster"
+      command={commands.nodes()}
+      actions={add}
+      needs={{ admin: 'Adding or draining a node' }}
+    >
+      <NodeWarnings />
       <Nodes loads={usage.data?.nodes ?? []} />
       <Volumes />
       <div class="columns">
@@ -45,6 +52,16 @@ export function Cluster() {
         </div>
       </div>
     </View>
+  )
+}
+
+function NodeWarnings() {
+  const own = useCluster().warnings.filter(({ nodes }) => nodes?.length)
+  if (own.length === 0) return null
+  return (
+    <Card title="Warnings">
+      <Warnings of={own} />
+    </Card>
   )
 }
 
@@ -67,7 +84,7 @@ function WarmMap({ usage }: { usage: Query<WireUsage> }) {
   return (
     <Card
       title="Running instances"
-      note="Instances by node"
+      note="By node"
       actions={<Filter param="search" label="Search" isSearch />}
     >
       <Loaded query={usage}>

@@ -3,7 +3,7 @@ import type { WireNode } from '../../../wire/cluster.ts'
 import type { NodeLoad } from '../../../wire/status.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, capitalised, count, counted, localTime, none } from '../../lib/format.ts'
-import { request } from '../../state/api.ts'
+import type { Attempt } from '../../state/attempt.ts'
 import { useCluster } from '../../state/cluster.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Button, Command, Meter, Notice, State } from '../../ui/basics.tsx'
@@ -28,20 +28,28 @@ const actions = {
   },
 } as const
 
+const lastDrainText =
+  'No other node can take its load. It takes no new calls and fails /readyz, so your apps are ' +
+  'unavailable until you undrain it.'
+
 function NodeButton({ action, id }: { action: keyof typeof actions; id: number }) {
   const { verb, text, done } = actions[action]
-  const name = useCluster().nodeName(id)
+  const { nodes, nodeName } = useCluster()
+  const name = nodeName(id)
+  const hasOthers = nodes.data?.items.some(
+    one => one.id !== id && one.state === 'active' && one.health !== 'down',
+  )
   const onClick = () =>
     ask({
       title: action === 'transfer' ? `Make ${name} the leader?` : `${verb} ${name}?`,
       verb,
-      text,
+      text: action === 'drain' && !hasOthers ? lastDrainText : text,
       isDestructive: action === 'drain',
       command: commands.node(action, id),
-      async run() {
+      async run(attempt) {
         if (action === 'transfer')
-          await request('POST /fnd/v1/nodes/transfer', { body: { to: id } })
-        else await request(`POST /fnd/v1/nodes/:node_id/${action}`, { node_id: id })
+          await attempt.change('POST /fnd/v1/nodes/transfer', { body: { to: id } })
+        else await attempt.change(`POST /fnd/v1/nodes/:node_id/${action}`, { node_id: id })
         return `${name} ${done}`
       },
     })
@@ -50,6 +58,11 @@ function NodeButton({ action, id }: { action: keyof typeof actions; id: number }
       {verb}
     </Button>
   )
+}
+
+function Role({ of }: { of: WireNode['role'] }) {
+  if (useCluster().nodes.error) return <>{none}</>
+  return <Badge tone={of === 'leader' ? 'info' : 'neutral'}>{capitalised(of)}</Badge>
 }
 
 type Row = WireNode & { readonly title: string; readonly load: NodeLoad | undefined }
@@ -111,9 +124,7 @@ const columns = (): (Column<Row> | false)[] => [
   },
   {
     title: 'Role',
-    cell: ({ role }) => (
-      <Badge tone={role === 'leader' ? 'info' : 'neutral'}>{capitalised(role)}</Badge>
-    ),
+    cell: ({ role }) => <Role of={role} />,
   },
   { title: 'Version', cell: node => node.version },
   ...loadColumns,
@@ -157,8 +168,8 @@ export function Nodes({ loads }: { loads: readonly NodeLoad[] }) {
 
 export function AddNode() {
   const hours = useSignal('1')
-  const run = async () => {
-    const made = await request('POST /fnd/v1/token', {
+  const run = async (attempt: Attempt) => {
+    const made = await attempt.change('POST /fnd/v1/token', {
       body: { ttl_s: Number(hours.value) * 3600 },
     })
     return (

@@ -1,9 +1,9 @@
 import { remarksOf } from '../../../offsite/remarks.ts'
 import type { WireOffsite } from '../../../wire/offsite.ts'
-import { bytes } from '../../lib/format.ts'
+import { bytes, sentence } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'
 import { useQuery } from '../../state/query.ts'
-import { Time } from '../../ui/basics.tsx'
+import { Notice, Time } from '../../ui/basics.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
 
@@ -14,11 +14,21 @@ const columns: Column<WireOffsite['points'][number]>[] = [
   { title: 'Uploaded', kind: 'number', cell: point => bytes(point.added_bytes) },
 ]
 
-function noteOf({ url, is_suspended, failure, gaps, stored_bytes }: WireOffsite): string {
-  if (is_suspended) return 'Suspended since the restore or recovery'
-  if (failure !== null) return `Failing: ${failure}`
-  if (gaps.length > 0) return `The last backup lacks ${gaps[0]}`
-  return `${bytes(stored_bytes)} in ${url}`
+function Trouble({ of: { is_suspended, failure, gaps } }: { of: WireOffsite }) {
+  if (failure === null && !is_suspended && gaps.length === 0) return null
+  const title = is_suspended
+    ? 'Backups are suspended since the restore or recovery.'
+    : failure === null
+      ? `The last backup lacks ${gaps[0]}.`
+      : 'Backups are failing.'
+  return (
+    <div class="padded">
+      <Notice tone={failure === null ? 'warn' : 'bad'} title={title}>
+        {failure && `${sentence(failure)}. `}
+        <code>fnd offsite</code> says more.
+      </Notice>
+    </div>
+  )
 }
 
 export function Offsite() {
@@ -34,7 +44,11 @@ export function Offsite() {
     </Empty>
   )
   return (
-    <Card title="Off-site backups" note={data?.is_enabled === true && noteOf(data)}>
+    <Card
+      title="Off-site backups"
+      note={data?.is_enabled === true && `${bytes(data.stored_bytes)} in ${data.url}`}
+    >
+      {data?.is_enabled && <Trouble of={data} />}
       <Loaded query={query}>
         {({ points }) => (
           <Table rows={points} keyOf={one => one.name} columns={columns} empty={empty} />

@@ -1,4 +1,3 @@
-import { rolloutText } from '../../../model/deploys/rollout-text.ts'
 import type { RunningFn, WireFnMatch } from '../../../wire/functions.ts'
 import type { WireTrigger } from '../../../wire/objects.ts'
 import type { ResultOf } from '../../../wire/routes.ts'
@@ -9,12 +8,13 @@ import { hasVolume, takesCalls } from '../../lib/fn-page.ts'
 import { counted, none } from '../../lib/format.ts'
 import { memoryLimitOf } from '../../lib/limits.ts'
 import { appHref, appOf, href } from '../../lib/route.ts'
+import { methodsOf } from '../../lib/test-request.ts'
 import { api } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
 import { mapQuery, type Query, useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Address } from '../../ui/address.tsx'
-import { Badge, Notice } from '../../ui/basics.tsx'
+import { Badge } from '../../ui/basics.tsx'
 import { Card, Empty, Loaded, View } from '../../ui/layout.tsx'
 import { Memory } from '../../ui/memory.tsx'
 import { LogCard } from '../../ui/message.tsx'
@@ -22,6 +22,7 @@ import { Table } from '../../ui/table.tsx'
 import { Traffic, useHistory } from '../charts.tsx'
 import { FnFailures } from '../failures.tsx'
 import { NoCopyNotice } from '../no-copy.tsx'
+import { RolloutNotices } from '../rollouts.tsx'
 import { ServiceActions } from '../service-actions.tsx'
 import { currentTab, TabBar } from '../tab-bar.tsx'
 import { Snapshots, Volumes } from '../volumes.tsx'
@@ -61,6 +62,7 @@ export function FunctionView({ name }: { name: string }) {
       title={name}
       parent={{ title: 'Services and functions', href: href(['functions']) }}
       command={commands.showFn(name)}
+      needs={{ deploy: 'A change or a test request' }}
       actions={
         <>
           <a class="button" href={appHref(appOf(name))}>
@@ -77,15 +79,6 @@ export function FunctionView({ name }: { name: string }) {
   )
 }
 
-function RolloutNotice({ rollout }: { rollout: RunningFn['rollout'] }) {
-  if (rollout === undefined) return null
-  return (
-    <Notice tone={rollout.state === 'failed' ? 'bad' : 'info'} title="Rollout">
-      {rolloutText(rollout)}.
-    </Notice>
-  )
-}
-
 function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
   const { details, triggers, showsCalls } = runtime
   const tabs = {
@@ -96,17 +89,19 @@ function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
     ...(can('deploy') && showsCalls && { test: 'Test' }),
   }
   const tab = currentTab(tabs)
+  const rollouts = useQuery(api('GET /fnd/v1/fns/:fn_id/rollouts', { fn_id: fn.fn_id })).data?.items
   return (
     <div class="stack">
       <TabBar label="Details" tabs={tabs} hasCharts={showsCalls} />
       <StateNotices fnId={fn.fn_id} />
-      <RolloutNotice rollout={details.data?.rollout} />
+      <RolloutNotices of={rollouts} />
+      {tab === 'activity' && <SplitNotice fn={fn} rollout={rollouts?.[0]} />}
       {tab === 'activity' && (
         <Loaded query={details}>
           {data => <Activity fn={fn} details={data} runtime={runtime} />}
         </Loaded>
       )}
-      {tab === 'versions' && <Versions fn={fn} />}
+      {tab === 'versions' && <Versions fn={fn} rollout={rollouts?.[0]} />}
       {tab === 'volume' && (
         <>
           <NoCopyNotice subject="this data" />
@@ -120,7 +115,7 @@ function Tabs({ fn, runtime }: { fn: WireFnMatch; runtime: Runtime }) {
         </Loaded>
       )}
       {tab === 'test' && (
-        <Loaded query={triggers}>{({ items }) => <Test fn={fn} trigger={items[0]} />}</Loaded>
+        <Loaded query={triggers}>{({ items }) => <Test fn={fn} triggers={items} />}</Loaded>
       )}
     </div>
   )
@@ -135,13 +130,12 @@ interface ActivityProps {
 function Activity({ fn, details, runtime: { triggers, showsCalls } }: ActivityProps) {
   return (
     <div class="stack">
-      <SplitNotice fn={fn} />
       <PublishedPorts ports={details.published} />
       <PrivateAddresses name={fn.function} tcp={details.tcp} />
       {hasVolume(details) && <NoCopyNotice subject="this data" />}
       {details.holds_state && <StatefulFigures fn={fn} details={details} />}
       {showsCalls && <History fn={fn} />}
-      <Processes types={details.process_types ?? []} />
+      <Processes fn={fn} types={details.process_types ?? []} />
       <div class={showsCalls ? 'columns split' : 'stack'}>
         {showsCalls && <Addresses details={details} triggers={triggers} />}
         <Instances details={details} limitMb={memoryLimitOf(fn)} showsCalls={showsCalls} />
@@ -165,7 +159,7 @@ function History({ fn }: { fn: WireFnMatch }) {
 }
 
 function addressesOf(trigger: WireTrigger) {
-  const methods = [trigger.annotations?.['fnd.io/methods'] ?? 'ANY'].flat().join(' ')
+  const methods = methodsOf(trigger)?.join(' ') ?? 'ANY'
   return urlsOf(trigger).map(text => ({ methods, text, isPage: true }))
 }
 

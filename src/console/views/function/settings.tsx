@@ -6,7 +6,7 @@ import type { RunningFn } from '../../../wire/functions.ts'
 import { commands } from '../../lib/commands.ts'
 import { capitalised } from '../../lib/format.ts'
 import { annotationOf, changeOf, type Limit, limits, textOf } from '../../lib/limits.ts'
-import { request } from '../../state/api.ts'
+import type { Attempt } from '../../state/attempt.ts'
 import { can } from '../../state/session.ts'
 import { Button, Facts } from '../../ui/basics.tsx'
 import { Action, openDialog } from '../../ui/dialog.tsx'
@@ -49,7 +49,11 @@ function effectiveText(fn: RunningFn, limit: Limit, limitsMemory: boolean): stri
   if (limit.flag === 'memory' && !limitsMemory) return 'No limit'
   // The defaults of these two limits depend on the code and on volumes.
   if (limit.flag === 'concurrency') return `${fn.concurrency} per instance`
-  if (limit.flag === 'max-instances') return String(fn.max_instances ?? 'No limit')
+  if (limit.flag === 'max-instances') {
+    // The server reports no limit as a number beyond the range.
+    const max = fn.max_instances ?? Infinity
+    return max > (limit.max ?? 0) ? 'No limit' : String(max)
+  }
   const text = textOf(fn, limit)
   return limit.unit ? `${text} ${limit.unit}` : text || limit.absent
 }
@@ -80,9 +84,9 @@ function EditLimits({ name, fn }: SettingsProps) {
   )
   const texts = Object.fromEntries(fields.map(({ flag, text }) => [flag, text.value]))
   const { body, flags, restarts, problem } = changeOf(fn, texts)
-  const run = async () => {
+  const run = async (attempt: Attempt) => {
     if (Object.keys(flags).length === 0) return 'Nothing was changed'
-    await request('PUT /v2/fns/:fn_id', { fn_id: fn.id, body })
+    await attempt.change('PUT /v2/fns/:fn_id', { fn_id: fn.id, body }, 'stored')
     return `Changed the limits of ${name}`
   }
   return (

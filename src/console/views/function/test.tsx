@@ -5,7 +5,8 @@ import type { WireTrigger } from '../../../wire/objects.ts'
 import { commands, type TestRequest } from '../../lib/commands.ts'
 import { duration } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
-import { ApiError, errorOf, request } from '../../state/api.ts'
+import { misfitOf, offeredMethods } from '../../lib/test-request.ts'
+import { ApiError, api, errorOf, request } from '../../state/api.ts'
 import type { Query } from '../../state/query.ts'
 import { identity } from '../../state/session.ts'
 import { Button, Command, HttpStatus, Notice } from '../../ui/basics.tsx'
@@ -13,8 +14,10 @@ import { Field } from '../../ui/fields.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { LogCard, ResponseText } from '../../ui/message.tsx'
 
-const methods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE', 'HEAD', 'OPTIONS']
 const phases: Record<string, string> = { queue: 'Wait', start: 'Start', run: 'Run', way: 'Network' }
+
+/** The time that a call may wait for an instance, besides its own timeout. */
+const startMsMax = 120_000
 
 async function sendTest(fn: WireFnMatch, { headers: lines, ...rest }: TestRequest) {
   const headers = new Headers()
@@ -27,15 +30,16 @@ async function sendTest(fn: WireFnMatch, { headers: lines, ...rest }: TestReques
     }
   }
   const body = { ...rest, headers: Object.fromEntries(headers) }
-  return request('POST /fnd/v1/fns/:fn_id/test', { fn_id: fn.fn_id, body })
+  const target = api('POST /fnd/v1/fns/:fn_id/test', { fn_id: fn.fn_id, body })
+  return request(target, fn.timeout * 1000 + startMsMax)
 }
 
-function newDraft(fn: WireFnMatch, trigger: WireTrigger | undefined) {
+function newDraft(fn: WireFnMatch, triggers: readonly WireTrigger[]) {
   return {
     fnId: fn.fn_id,
     author: identity.peek(),
-    method: signal('GET'),
-    path: signal(trigger?.source.replace(/\*$/, '') ?? '/'),
+    method: signal(offeredMethods(triggers)[0] ?? 'GET'),
+    path: signal(triggers[0]?.source.replace(/\*$/, '') ?? '/'),
     headers: signal(''),
     body: signal(''),
     result: signal<Query<WireTestResponse> | undefined>(undefined),
@@ -45,8 +49,8 @@ function newDraft(fn: WireFnMatch, trigger: WireTrigger | undefined) {
 /** The last request outlives its view. It may hold credentials, so it stays out of the URL. */
 let draft: ReturnType<typeof newDraft> | undefined
 
-export function Test({ fn, trigger }: { fn: WireFnMatch; trigger: WireTrigger | undefined }) {
-  if (draft?.fnId !== fn.fn_id || draft.author !== identity.peek()) draft = newDraft(fn, trigger)
+export function Test({ fn, triggers }: { fn: WireFnMatch; triggers: readonly WireTrigger[] }) {
+  if (draft?.fnId !== fn.fn_id || draft.author !== identity.peek()) draft = newDraft(fn, triggers)
   const { method, path, headers, body, result } = draft
   const test = {
     method: method.value,
@@ -56,15 +60,17 @@ export function Test({ fn, trigger }: { fn: WireFnMatch; trigger: WireTrigger | 
   }
   const { data, error } = result.value ?? {}
   const isBusy = result.value !== undefined && !data && !error
+  const misfit = misfitOf(triggers, test.method, test.path)
   const submit = async (event: Event) => {
     event.preventDefault()
-    if (isBusy) return
+    if (isBusy || misfit) return
     result.value = {}
     result.value = await sendTest(fn, test).then(
       data => ({ data }),
       cause => ({ error: errorOf(cause) }),
     )
   }
+  const methods = [...offeredMethods(triggers), method.value]
   const options = Object.fromEntries(methods.map(one => [one, one]))
   return (
     <div class="columns">
@@ -77,8 +83,9 @@ export function Test({ fn, trigger }: { fn: WireFnMatch; trigger: WireTrigger | 
           <Field label="Headers" value={headers} rows={2} placeholder="Name: value" />
           <Field label="Body" value={body} rows={7} />
           <Command text={commands.test(fn.function, test)} />
+          {misfit && <Notice tone="warn">{misfit}</Notice>}
           {error && <Notice tone="bad">{error.message}</Notice>}
-          <Button kind="primary" icon="play">
+          <Button kind="primary" icon="play" disabled={Boolean(misfit)}>
             {isBusy ? 'Sending…' : 'Send'}
           </Button>
         </form>

@@ -1,12 +1,15 @@
 import { useSignal } from '@preact/signals'
 import { shortImage } from '../../../base/format.ts'
+import { checkStillCurrent } from '../../../cli/checks/still-current.ts'
 import { describeVersionChanges } from '../../../model/deploys/version-changes.ts'
 import type { WireFnMatch } from '../../../wire/functions.ts'
-import type { WireVersion } from '../../../wire/versions.ts'
+import type { RolloutStatus, WireVersion } from '../../../wire/versions.ts'
 import { commands } from '../../lib/commands.ts'
 import { none } from '../../lib/format.ts'
 import { fnHref } from '../../lib/route.ts'
-import { api, request } from '../../state/api.ts'
+import { servedShares } from '../../lib/serving.ts'
+import { api } from '../../state/api.ts'
+import type { Attempt } from '../../state/attempt.ts'
 import { useQuery } from '../../state/query.ts'
 import { can } from '../../state/session.ts'
 import { Badge, Bar, Button, Notice, Time } from '../../ui/basics.tsx'
@@ -14,8 +17,24 @@ import { Action, ask, openDialog } from '../../ui/dialog.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
 
-function setShares(fn: WireFnMatch, shares: Record<string, number>) {
-  return request('PUT /fnd/v1/fns/:fn_id/traffic', { fn_id: fn.fn_id, body: { shares } })
+/** Gives all calls to one version. */
+async function switchTo(attempt: Attempt, fn: WireFnMatch, version: number): Promise<string> {
+  const input = { fn_id: fn.fn_id, body: { shares: { [version]: 100 } } }
+  await attempt.change('PUT /fnd/v1/fns/:fn_id/traffic', input, 'running')
+  await checkStillCurrent(attempt.client, { path: fn.function, fnId: fn.fn_id }, version)
+  return `v${version} now gets all calls`
+}
+
+async function shift(
+  attempt: Attempt,
+  fn: WireFnMatch,
+  shares: Record<string, number>,
+): Promise<string> {
+  const whole = Object.keys(shares).find(version => shares[version] === 100)
+  if (whole !== undefined) return switchTo(attempt, fn, Number(whole))
+  const input = { fn_id: fn.fn_id, body: { shares } }
+  await attempt.change('PUT /fnd/v1/fns/:fn_id/traffic', input, 'stored')
+  return 'The traffic is shifted'
 }
 
 function MakeCurrent({ fn, from, to }: { fn: WireFnMatch; from: WireVersion; to: WireVersion }) {
@@ -39,7 +58,7 @@ function MakeCurrent({ fn, from, to }: { fn: WireFnMatch; from: WireVersion; to:
       command: isBack
         ? commands.rollBack(fn.function, version)
         : commands.traffic(fn.function, shares),
-      run: () => setShares(fn, shares).then(() => `v${version} now gets all calls`),
+      run: attempt => switchTo(attempt, fn, version),
     })
   return (
     <Button label={name} onClick={onClick}>
@@ -68,18 +87,24 @@ function EndSplit({
       command: isCanary
         ? commands.rollBack(fn.function, current)
         : commands.traffic(fn.function, shares),
-      run: () => setShares(fn, shares).then(() => `v${current} now gets all calls`),
+      run: attempt => switchTo(attempt, fn, current),
     })
   return <Button onClick={onClick}>{verb}</Button>
 }
 
-export function SplitNotice({ fn }: { fn: WireFnMatch }) {
+interface VersionsProps {
+  fn: WireFnMatch
+  rollout: RolloutStatus | undefined
+}
+
+export function SplitNotice({ fn, rollout }: VersionsProps) {
   const versions =
     useQuery(api('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.fn_id })).data?.items ?? []
   if (!versions.some(one => !one.current && one.percent > 0)) return null
-  const shares = versions
-    .filter(one => one.percent > 0)
-    .map(one => `${one.percent}% to v${one.version}${one.current ? ' (current)' : ''}`)
+  const current = versions.find(one => one.current)?.version
+  const shares = [...servedShares(versions, rollout)].map(
+    ([version, percent]) => `${percent}% to v${version}${version === current ? ' (current)' : ''}`,
+  )
   return (
     <Notice tone="info" title="Traffic is split:">
       {shares.join(', ')}. The charts count all versions together.{' '}
@@ -88,27 +113,40 @@ export function SplitNotice({ fn }: { fn: WireFnMatch }) {
   )
 }
 
+function Role({ of, rollout }: { of: WireVersion; rollout: VersionsProps['rollout'] }) {
+  const former = rollout?.state === 'warming' ? undefined : rollout?.serving_version
+  if (of.version === former) return <Badge tone="good">Still serves</Badge>
+  if (!of.current) return null
+  if (former === undefined) return <Badge tone="info">Current</Badge>
+  if (rollout?.state === 'failed') return <Badge tone="bad">Stored, but does not start</Badge>
+  return <Badge tone="warn">Stored, and starting</Badge>
+}
+
 function columnsOf(
-  fn: WireFnMatch,
+  { fn, rollout }: VersionsProps,
   versions: readonly WireVersion[],
 ): (Column<WireVersion> | false)[] {
   const from = versions.find(one => one.current)
+  const shares = servedShares(versions, rollout)
   return [
     {
       title: 'Version',
       cell: one => (
         <span class="row">
-          <strong>v{one.version}</strong> {one.current && <Badge tone="info">Current</Badge>}
+          <strong>v{one.version}</strong> <Role of={one} rollout={rollout} />
         </span>
       ),
     },
     {
       title: 'Traffic',
-      cell: ({ percent }) => (
-        <span class="row">
-          <Bar share={percent / 100} /> <span class={percent ? '' : 'muted'}>{percent}%</span>
-        </span>
-      ),
+      cell({ version }) {
+        const percent = shares.get(version) ?? 0
+        return (
+          <span class="row">
+            <Bar share={percent / 100} /> <span class={percent ? '' : 'muted'}>{percent}%</span>
+          </span>
+        )
+      },
     },
     { title: 'Author', cell: one => one.author ?? none },
     {
@@ -118,7 +156,11 @@ function columnsOf(
     {
       title: 'Code',
       kind: 'minor',
-      cell: one => <code class="clip">{shortImage(one.image)}</code>,
+      cell: one => (
+        <code class="clip" title={one.image}>
+          {shortImage(one.image)}
+        </code>
+      ),
     },
     { title: 'Deployed', cell: one => <Time at={one.created_at} /> },
     can('deploy') && {
@@ -138,22 +180,22 @@ function columnsOf(
   ]
 }
 
-export function Versions({ fn }: { fn: WireFnMatch }) {
+export function Versions({ fn, rollout }: VersionsProps) {
   const query = useQuery(api('GET /fnd/v1/fns/:fn_id/versions', { fn_id: fn.fn_id }))
   const versions = query.data?.items ?? []
   const current = versions.find(one => one.current)?.version ?? 0
-  const shift = () => openDialog(<Shift fn={fn} versions={versions} current={current} />)
+  const openShift = () => openDialog(<Shift fn={fn} versions={versions} current={current} />)
   return (
     <Card
       title="Versions"
-      actions={can('deploy') && versions[1] && <Button onClick={shift}>Shift traffic</Button>}
+      actions={can('deploy') && versions[1] && <Button onClick={openShift}>Shift traffic</Button>}
     >
       <Loaded query={query}>
         {() => (
           <Table
             rows={versions}
             keyOf={one => one.version}
-            columns={columnsOf(fn, versions)}
+            columns={columnsOf({ fn, rollout }, versions)}
             empty={<Empty title="No versions" />}
           />
         )}
@@ -177,7 +219,7 @@ function Shift(props: { fn: WireFnMatch; versions: readonly WireVersion[]; curre
       verb="Shift traffic"
       command={commands.traffic(fn.function, shares)}
       invalid={rest < 0 ? `The shares add up to ${100 - rest}%.` : undefined}
-      run={() => setShares(fn, shares).then(() => 'The traffic is shifted')}
+      run={attempt => shift(attempt, fn, shares)}
     >
       <p>The current version gets the rest. A version with 100% becomes current.</p>
       {versions.map(({ version }) => (

@@ -1,4 +1,4 @@
-import { useLayoutEffect, useState } from 'preact/hooks'
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { originText } from '../../../model/logs/log-origin.ts'
 import type { WireLogLine } from '../../../wire/logs.ts'
 import { commands, type LogFilter } from '../../lib/commands.ts'
@@ -8,6 +8,7 @@ import type { Params } from '../../lib/route.ts'
 import { api, missingNodesOf, send } from '../../state/api.ts'
 import { useAppNamed, useCluster, useFnNamed } from '../../state/cluster.ts'
 import { hrefWith, route, setFilter } from '../../state/location.ts'
+import { isSelecting } from '../../state/page.ts'
 import type { Query } from '../../state/query.ts'
 import { Button, Copy, FnLink } from '../../ui/basics.tsx'
 import { ask } from '../../ui/dialog.tsx'
@@ -32,8 +33,11 @@ function useSearch(filter: LogFilter): Query<Params> {
   return { ...foundApp, data: foundApp.data && { app_id: foundApp.data.id, ...rest } }
 }
 
-async function download(params: Params): Promise<string> {
-  const response = await send(api('GET /fnd/v1/logs', { query: { ...params, lines: 'all' } }))
+async function download(params: Params, signal: AbortSignal): Promise<string> {
+  const response = await send(
+    api('GET /fnd/v1/logs', { query: { ...params, lines: 'all' } }),
+    signal,
+  )
   const parts: Blob[] = []
   let [size, total] = [0, 0]
   for await (const lines of readLines(response.body ?? new Blob().stream())) {
@@ -84,7 +88,7 @@ export function Logs() {
       text: 'The file has all stored lines that match the filters, from all nodes, up to 256 MiB.',
       command: commands.downloadLogs(params),
       worksWithoutQuorum: true,
-      run: () => download(search ?? {}),
+      run: attempt => download(search ?? {}, attempt.signal),
     })
   const actions = (
     <>
@@ -108,7 +112,12 @@ export function Logs() {
     <View title="Logs" command={commands.logs(params, isLive)} actions={actions}>
       <section class="card logs" aria-label="Logs">
         <Filters onSearched={moveToLines} />
-        <Loaded query={{ data: isReady ? stream.buffer : undefined, error: error ?? stream.error }}>
+        <Loaded
+          query={{
+            data: isReady ? stream.buffer : undefined,
+            error: isReady ? undefined : (error ?? stream.error),
+          }}
+        >
           {buffer =>
             lines.length === 0 ? (
               <Empty icon="logs" title="No lines match">
@@ -121,9 +130,7 @@ export function Logs() {
         </Loaded>
         {lines[selected] && <Details line={lines[selected]} />}
         <footer>
-          <span class={`state ${stream.error ? 'bad' : isLive ? 'good' : 'neutral'}`}>
-            {stream.error ? 'Disconnected' : isLive ? 'Live' : 'Paused'}
-          </span>
+          <Connection hasFailed={stream.error !== undefined} isLive={isLive} />
           <span class="muted grow">{counted(lines.length, 'line')}</span>
           {stream.isCut && !wantsAll ? (
             <a href={hrefWith({ all: 1 })}>Load up to {count(linesMax)}</a>
@@ -136,6 +143,14 @@ export function Logs() {
   )
 }
 
+function Connection({ hasFailed, isLive }: { hasFailed: boolean; isLive: boolean }) {
+  // A stream from a server that hangs stays open, but the requests for its status fail.
+  if (useCluster().status.error || hasFailed) return <span class="state bad">Disconnected</span>
+  if (!isLive) return <span class="state neutral">Paused</span>
+  if (isSelecting.value) return <span class="state warn">Waiting</span>
+  return <span class="state good">Live</span>
+}
+
 const periods = {
   '': 'Latest lines',
   '15m': 'Last 15 minutes',
@@ -146,7 +161,12 @@ const periods = {
 }
 
 function Filters({ onSearched }: { onSearched: () => void }) {
-  const { since = '', until, stream } = route.value.params
+  const { since = '', until, stream, app, fn, call } = route.value.params
+  // Only the narrowest name applies, so the fields of the others must be empty.
+  useLayoutEffect(() => {
+    if (call ? app || fn : app && fn)
+      setFilter({ app: '', fn: call ? '' : fn, line: route.value.params.line })
+  }, [app, fn, call])
   const isCustom = until !== undefined || !Object.hasOwn(periods, since)
   const choose = (period: string) => {
     const hourAgo = new Date(Date.now() - 3_600_000).toISOString().replace(/\.\d+/, '')
@@ -155,8 +175,8 @@ function Filters({ onSearched }: { onSearched: () => void }) {
   return (
     <header>
       <Filter param="search" label="Search text" isSearch onDone={onSearched} />
-      <Filter param="app" label="App" suggests="app" />
-      <Filter param="fn" label="Service or function" suggests="function" />
+      <Filter param="app" label="App" suggests="app" replaces={['fn', 'call']} />
+      <Filter param="fn" label="Service or function" suggests="function" replaces={['call']} />
       <Filter param="process" label="Process" />
       <Filter param="version" label="Version" />
       <Filter param="call" label="Call id" />
@@ -183,11 +203,17 @@ function Filters({ onSearched }: { onSearched: () => void }) {
 
 function TimeFilter({ param, label }: { param: string; label: string }) {
   const ms = Date.parse(route.value.params[param] ?? '')
+  const field = useRef<HTMLInputElement>(null)
+  // Setting the value at each render would erase a time that is half typed.
+  useLayoutEffect(() => {
+    const text = Number.isNaN(ms) ? '' : localTime(ms).slice(0, 16).replace(' ', 'T')
+    if (field.current && field.current.value !== text) field.current.value = text
+  }, [ms])
   return (
     <input
+      ref={field}
       type="datetime-local"
       aria-label={label}
-      defaultValue={Number.isNaN(ms) ? '' : localTime(ms).slice(0, 16).replace(' ', 'T')}
       onChange={event => setFilter({ [param]: new Date(event.currentTarget.value).toJSON() ?? '' })}
     />
   )

@@ -4,7 +4,7 @@ import { LineBuffer, linesMax, readLines } from '../../lib/log-lines.ts'
 import type { Params } from '../../lib/route.ts'
 import { type ApiError, api, errorOf, missingNodesOf, send } from '../../state/api.ts'
 import { isSelecting, isVisible } from '../../state/page.ts'
-import { reportGap } from '../../state/query.ts'
+import { reportGap, useQuery } from '../../state/query.ts'
 
 const retryMs = 2000
 const paintMs = 100
@@ -15,6 +15,8 @@ export class LogStream {
   /** The server has older lines. */
   isCut = false
   error: ApiError | undefined
+  /** The nodes whose stored lines are lacking. Following brings only their new ones. */
+  missing: readonly number[] = []
   #readMs = 0
   readonly #params: Params
 
@@ -45,28 +47,36 @@ export class LogStream {
       api('GET /fnd/v1/logs', { query: { ...this.#params, ...rest } }),
       signal,
     )
-    const gap = { missing: missingNodesOf(response) }
-    reportGap(this, gap)
+    this.missing = [...new Set([...this.missing, ...missingNodesOf(response)])]
+    reportGap(this, { missing: this.missing })
     this.isCut ||= response.headers.has('fnd-truncated')
     this.error = undefined
     for await (const lines of readLines(response.body ?? new Blob().stream())) {
       this.buffer.add(lines)
       this.isLoaded ||= isLive
       this.#readMs = Date.now()
-      const isBack = (node: number) => lines.some(line => line.cursor && line.node === node)
-      if (gap.missing.some(isBack)) {
-        gap.missing = gap.missing.filter(node => !isBack(node))
-        reportGap(this, gap)
-      }
       onChange()
     }
     this.isLoaded = true
   }
 }
 
-/** Waits while `params` is undefined. */
+/** Whether one of these nodes takes part in searches again. */
+function useIsNodeBack(missing: readonly number[], generation: number): boolean {
+  const probe = missing.length > 0 ? api('GET /fnd/v1/logs', { query: { lines: 0 } }) : undefined
+  const read = async (response: Response): Promise<number[]> => missingNodesOf(response)
+  const { data } = useQuery(probe, { read, everyMs: retryMs, version: `${generation} ${missing}` })
+  return data !== undefined && missing.some(node => !data.includes(node))
+}
+
+/** Waits while `params` is undefined. It searches anew when a node that was lacking is back. */
 export function useLogStream(params: Params | undefined, isLive: boolean): LogStream {
-  const stream = useMemo(() => new LogStream(params ?? {}), [JSON.stringify(params)])
+  const [generation, setGeneration] = useState(0)
+  const stream = useMemo(() => new LogStream(params ?? {}), [JSON.stringify(params), generation])
+  const isIncomplete = useIsNodeBack(stream.missing, generation)
+  useEffect(() => {
+    if (isIncomplete && (isLive || stream.buffer.lines.length === 0)) setGeneration(generation + 1)
+  }, [isIncomplete, isLive])
   const [, setRevision] = useState(0)
   const isHeld = !isVisible.value || (isSelecting.value && stream.isLoaded)
   useEffect(() => {

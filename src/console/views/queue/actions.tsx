@@ -1,13 +1,17 @@
 /** The actions on one call, on all that match, and on a function's queue. */
+
 import { useSignal } from '@preact/signals'
 import type { WireCall } from '../../../wire/calls.ts'
 import { type CallFilter, commands } from '../../lib/commands.ts'
 import { counted, isBrokenJson } from '../../lib/format.ts'
 import { href, type Params } from '../../lib/route.ts'
-import { errorOf, request } from '../../state/api.ts'
+import { api, errorOf } from '../../state/api.ts'
+import type { Attempt } from '../../state/attempt.ts'
 import { route } from '../../state/location.ts'
+import { useQuery } from '../../state/query.ts'
+import { identity } from '../../state/session.ts'
 import { Button, Notice } from '../../ui/basics.tsx'
-import { Action, ask } from '../../ui/dialog.tsx'
+import { Action, ask, openDialog } from '../../ui/dialog.tsx'
 import { Field } from '../../ui/fields.tsx'
 
 const changes = {
@@ -45,9 +49,10 @@ export function CallButton({ change, call }: { change: Change; call: WireCall })
       text: effect,
       isDestructive: change !== 'redrive',
       command: commands.call(change, id),
-      async run() {
-        if (change === 'cancel') await request('DELETE /fnd/v1/calls/:call_id', { call_id: id })
-        else await request(`POST /fnd/v1/calls/:call_id/${change}`, { call_id: id })
+      async run(attempt) {
+        if (change === 'cancel')
+          await attempt.change('DELETE /fnd/v1/calls/:call_id', { call_id: id })
+        else await attempt.change(`POST /fnd/v1/calls/:call_id/${change}`, { call_id: id })
         if (change === 'drop') location.hash = href(['queue'], route.value.params)
         return `${done}: 1 call`
       },
@@ -64,28 +69,46 @@ interface BulkProps {
   filter: CallFilter
   /** The filter as the API takes it. */
   params: Params
+  /** The number of matches, where the server keeps one. */
+  total: number | undefined
 }
 
-export function BulkButton({ change, filter, params }: BulkProps) {
+function Bulk({ change, filter, params, total }: BulkProps) {
   const { verb, done, effect } = changes[change]
   const key = filter.key ? ` with the key ${filter.key}` : ''
-  const scope = `all ${filter.state} calls of ${filter.fn ?? 'all apps'}${key}`
-  const onClick = () =>
-    ask({
-      title: `${verb} ${scope}?`,
-      verb: `${verb} all`,
-      text: `This applies to every call that matches, also on other pages. ${effect}`,
-      isDestructive: true,
-      command: commands.changeCalls(change, filter),
-      async run() {
-        const { count, skipped } = await request(`POST /fnd/v1/matching-calls/${change}`, {
-          query: params,
-        })
-        const left = skipped ? `. Left ${counted(skipped, 'call')} of deleted functions` : ''
-        return `${done}: ${counted(count, 'call')}${left}`
-      },
+  const own = identity.value?.app
+  const owner = filter.fn ?? (own ? `the app ${own}` : 'all apps')
+  const list = api('GET /fnd/v1/calls', { query: { ...params, per_page: 100 } })
+  const page = useQuery(total === undefined ? list : undefined)
+  const found = total ?? page.data?.items.length
+  const run = async (attempt: Attempt): Promise<string> => {
+    const { count, skipped } = await attempt.change(`POST /fnd/v1/matching-calls/${change}`, {
+      query: params,
     })
-  return <Button onClick={onClick}>{verb} all</Button>
+    const left = skipped ? `. Left ${counted(skipped, 'call')} of deleted functions` : ''
+    return `${done}: ${counted(count, 'call')}${left}`
+  }
+  const amount = found === undefined ? '…' : counted(found, 'call')
+  return (
+    <Action
+      title={`${verb} all ${filter.state} calls of ${owner}${key}?`}
+      verb={`${verb} all`}
+      isDestructive
+      isLoading={found === undefined && !page.error}
+      command={commands.changeCalls(change, filter)}
+      run={run}
+    >
+      <p>
+        This applies to every call that matches, which is now{' '}
+        <strong>{page.data?.next_cursor ? `at least ${amount}` : amount}</strong>. {effect}
+      </p>
+    </Action>
+  )
+}
+
+export function BulkButton(props: BulkProps) {
+  const { verb } = changes[props.change]
+  return <Button onClick={() => openDialog(<Bulk {...props} />)}>{verb} all</Button>
 }
 
 export function PauseButton(props: { fnId: string; name: string; isPaused: boolean }) {
@@ -99,9 +122,9 @@ export function PauseButton(props: { fnId: string; name: string; isPaused: boole
         ? 'Its waiting calls start again.'
         : 'No queued call starts until you resume it. Running ones finish, and new ones wait.',
       command: commands.queue(isPaused ? 'resume' : 'pause', name),
-      async run() {
+      async run(attempt) {
         const annotations = { 'fnd.io/paused': isPaused ? '' : true }
-        await request('PUT /v2/fns/:fn_id', { fn_id: fnId, body: { annotations } })
+        await attempt.change('PUT /v2/fns/:fn_id', { fn_id: fnId, body: { annotations } })
         return `${verb}d the queue of ${name}`
       },
     })
@@ -124,15 +147,15 @@ export function Replay({
   const id = call.call_id
   const body = useSignal(input)
   const drops = useSignal(false)
-  const run = async () => {
-    const copy = await request('POST /fnd/v1/calls/:call_id/replay', {
+  const run = async (attempt: Attempt) => {
+    const copy = await attempt.change('POST /fnd/v1/calls/:call_id/replay', {
       call_id: id,
       body: body.value,
     })
     let message = 'Queued a new call with the edited input'
     if (drops.value) {
       // The copy is queued, so the dialog must not invite a second one.
-      await request('POST /fnd/v1/calls/:call_id/drop', { call_id: id }).catch(cause => {
+      await attempt.change('POST /fnd/v1/calls/:call_id/drop', { call_id: id }).catch(cause => {
         message += `, but the original was not deleted: ${errorOf(cause).message}`
       })
     } else message += `. The original stays ${call.state}`

@@ -41,6 +41,7 @@ export function CallView({ id }: { id: string }) {
       badge={call && <State of={call.state} />}
       command={commands.call('show', id)}
       actions={actions}
+      needs={{ deploy: 'Cancelling, redriving or deleting a call' }}
     >
       <Loaded query={query}>
         {call => (
@@ -64,7 +65,13 @@ export function CallView({ id }: { id: string }) {
 }
 
 function Summary({ call }: { call: WireCall }) {
-  const time = (at: string | null | undefined) => at && <Time at={at} />
+  const time = (at: string | null | undefined) =>
+    at && (
+      <div class="lines">
+        <Time at={at} />
+        <small>{localTime(at).slice(0, 19)}</small>
+      </div>
+    )
   return (
     <Card title="Summary">
       <Facts

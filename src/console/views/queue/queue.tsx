@@ -1,7 +1,8 @@
 import type { WireBacklog, WireCall } from '../../../wire/calls.ts'
+import type { WireFnMatch } from '../../../wire/functions.ts'
 import type { WireHistory } from '../../../wire/history.ts'
 import { commands } from '../../lib/commands.ts'
-import { compact, count, duration, none } from '../../lib/format.ts'
+import { compact, count, duration, none, shortened } from '../../lib/format.ts'
 import { href } from '../../lib/route.ts'
 import { api } from '../../state/api.ts'
 import { useCluster, useFnNamed } from '../../state/cluster.ts'
@@ -36,40 +37,67 @@ export function Queue() {
   const { top } = useCluster()
   const found = useFnNamed(fn)
   // A deleted function keeps its calls under its name.
-  const rows = (queues.data?.items ?? []).filter(one => !fn || (one.function ?? one.fn_id) === fn)
+  const stored = (queues.data?.items ?? []).filter(one => !fn || (one.function ?? one.fn_id) === fn)
+  const rows = useWithEmptyQueue(stored, found.data)
   const ids = new Set([found.data?.fn_id ?? [], ...rows.map(one => one.fn_id)].flat())
   const fnIds = fn ? [...ids].sort().join() || undefined : ''
-  const history = useHistory({ fnId: found.data?.fn_id })
   const ages = new Map(top.data?.items.map(one => [one.fn_id, one.queue_oldest_ms]))
   const failed = rows.reduce((sum, one) => sum + one.failed, 0)
   const listsFailed = failed > 0 && !key && ['all', 'failed'].includes(state ?? 'all')
   return (
-    <View title="Queue" command={commands.calls({ fn, state, key })} actions={<RangeChoice />}>
+    <View
+      title="Queue"
+      command={commands.calls({ fn, state, key })}
+      actions={<RangeChoice />}
+      needs={{ deploy: 'Pausing a queue or changing its calls' }}
+    >
       <div class="columns split reverse">
-        <Loaded query={history}>
-          {data => <Depth history={data} rows={queues.data && rows} ages={ages} />}
-        </Loaded>
-        <Card title="Queues" actions={fn && <a href={hrefWith({ fn: '' })}>All queues</a>}>
+        {fn && !found.data ? (
+          <Card title="Depth">
+            {found.error?.status === 404 ? (
+              <Empty title="No figures">Only a function that exists has a chart.</Empty>
+            ) : (
+              <Loaded query={found}>{() => null}</Loaded>
+            )}
+          </Card>
+        ) : (
+          <DepthOf key={fn} fnId={found.data?.fn_id} rows={queues.data && rows} ages={ages} />
+        )}
+        <Card
+          title="Queues"
+          actions={fn && <a href={hrefWith({ fn: '', cursor: '', offset: '' })}>All queues</a>}
+        >
           <Loaded query={queues}>{() => <Backlogs rows={rows} ages={ages} />}</Loaded>
         </Card>
       </div>
       {listsFailed && fnIds !== undefined && <QueueFailures fnIds={fnIds} total={failed} />}
-      <Calls fnIds={{ data: fnIds, error: found.error }} />
+      <Calls fnIds={{ data: fnIds, error: found.error }} rows={rows} />
     </View>
   )
 }
 
+/** The server lists only the functions that have stored calls, but any can be paused. */
+function useWithEmptyQueue(rows: WireBacklog[], fn: WireFnMatch | undefined): WireBacklog[] {
+  const lacking = rows.some(one => one.fn_id === fn?.fn_id) ? undefined : fn
+  const { data } = useQuery(lacking && api('GET /v2/fns/:fn_id', { fn_id: lacking.fn_id }))
+  if (!lacking || !data) return rows
+  const paused = data.annotations?.['fnd.io/paused'] === true
+  const { fn_id, function: name } = lacking
+  return [...rows, { fn_id, function: name, deleted: false, paused, unfinished: 0, failed: 0 }]
+}
+
 type Ages = ReadonlyMap<string, number>
 
-function Depth({
-  history,
-  rows,
-  ages,
-}: {
-  history: WireHistory
-  rows?: WireBacklog[] | undefined
+interface DepthProps {
+  rows: WireBacklog[] | undefined
   ages: Ages
-}) {
+}
+
+function DepthOf({ fnId, ...rest }: DepthProps & { fnId: string | undefined }) {
+  return <Loaded query={useHistory({ fnId })}>{data => <Depth history={data} {...rest} />}</Loaded>
+}
+
+function Depth({ history, rows, ages }: DepthProps & { history: WireHistory }) {
   const { of, counts } = useSeries(history, false)
   const oldestMs = Math.max(0, ...(rows ?? []).map(one => ages.get(one.fn_id) ?? 0))
   return (
@@ -88,6 +116,7 @@ function Backlogs({ rows, ages }: { rows: WireBacklog[]; ages: Ages }) {
   const sorted = rows.toSorted(
     (a, b) =>
       Math.sign(b.failed) - Math.sign(a.failed) ||
+      Number(b.paused) - Number(a.paused) ||
       Math.sign(b.unfinished) - Math.sign(a.unfinished) ||
       nameOf(a).localeCompare(nameOf(b)),
   )
@@ -129,7 +158,9 @@ function Backlogs({ rows, ages }: { rows: WireBacklog[]; ages: Ages }) {
         rows={sorted.slice(offset, offset + backlogsMax)}
         keyOf={one => one.fn_id}
         columns={columns}
-        empty={<Empty title="No calls are queued" />}
+        empty={
+          <Empty title="No calls are queued">To pause a queue, filter by its function below.</Empty>
+        }
       />
       <Pager total={rows.length} size={backlogsMax} />
     </>
@@ -156,7 +187,11 @@ const columns: Column<WireCall>[] = [
     kind: 'wrap',
     cell({ state, attempts }) {
       const { error, exception } = attempts.at(-1) ?? {}
-      return state !== 'done' && <ErrorText error={error?.slice(0, 200)} exception={exception} />
+      return (
+        state !== 'done' && (
+          <ErrorText error={error && shortened(error, 200)} exception={exception} />
+        )
+      )
     },
   },
   { title: 'Queued', kind: 'number', cell: call => <Time at={call.created_at} /> },
@@ -169,11 +204,13 @@ function openCall(event: SubmitEvent): void {
 }
 
 /** `fnIds` is `''` for all functions. Until it is known, nothing is listed or offered. */
-function Calls({ fnIds }: { fnIds: Query<string> }) {
+function Calls({ fnIds, rows }: { fnIds: Query<string>; rows: readonly WireBacklog[] }) {
   const { fn, state = 'all', key, cursor } = route.value.params
   const params = fnIds.data === undefined ? undefined : { fn_id: fnIds.data, state, key }
   const target = params && api('GET /fnd/v1/calls', { query: { ...params, cursor, per_page: 25 } })
   const page = useQuery(target, { everyMs: 3000 })
+  const isCounted = !key && (state === 'failed' || state === 'unfinished')
+  const total = isCounted ? rows.reduce((sum, one) => sum + one[state], 0) : undefined
   const hasMatches = Boolean(page.data?.items.length || page.data?.next_cursor)
   return (
     <section class="card" aria-label="Calls">
@@ -184,7 +221,7 @@ function Calls({ fnIds }: { fnIds: Query<string> }) {
           hasMatches &&
           can('deploy') &&
           changesFor(state).map(change => (
-            <BulkButton key={change} {...{ change, params }} filter={{ fn, state, key }} />
+            <BulkButton key={change} {...{ change, params, total }} filter={{ fn, state, key }} />
           ))}
       </header>
       <header>
