@@ -172,13 +172,13 @@ test('a third of a small disk is restored in place, even if the node is killed',
   expect(await Bun.file(join(server.user.dir, 'saved')).text()).toBe('wrong\n')
 }, 400_000)
 
-test('the code of a removed function is freed at once on a small disk', async () => {
+test('the code of a removed app is freed at once on a small disk', async () => {
   await using server = new SmallServer(300)
   await server.fnd.start()
   server.user.write({ Procfile: 'worker: sleep 999\n', program: randomBytes(20 * 2 ** 20) })
-  await server.user.ok('deploy . --name large')
+  await server.user.ok('deploy . --app large --name large')
   const freeMib = server.disk.freeMib()
-  await server.user.ok('fns rm large')
+  await server.user.ok('apps rm large --recursive --yes')
   await until(() => server.disk.freeMib() > freeMib + 15, 'the space is free')
 }, 60_000)
 
