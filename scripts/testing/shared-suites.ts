@@ -90,12 +90,12 @@ function samples(title: string, folder: string, args: readonly string[] = [binar
   return { name, sharing: 'alone', expected: timeOf(name), run }
 }
 
-/** `Bun.serve` and the global `Worker` exist only on the embedded runtime. */
-const samplesForBun = ['bun-serve', 'worker-thread']
+/** `Bun.serve` and the global `Worker` need the embedded runtime, and Python needs neither. */
+const samplesNotForNode = ['bun-serve', 'worker-thread', 'exec-python']
 
 function samplesOnNode(): Job {
   const names = hasSharedSuites ? readdirSync(join(shared, 'zoo/cases')) : []
-  const only = names.filter(name => !samplesForBun.includes(name)).map(name => `--only=${name}`)
+  const only = names.filter(name => !samplesNotForNode.includes(name)).map(name => `--only=${name}`)
   return samples('zoo/on-node', 'zoo/cases', ['.ci/fnd-on-node', ...only])
 }
 
