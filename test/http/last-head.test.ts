@@ -33,7 +33,11 @@ test('a caller that needs the header of the length gets only an equal head', () 
 })
 
 test('a recognised head is what the parser would have made of it', async () => {
-  const length = fc.constantFrom('0', '7', '70', '007', '', '7 ', '7x', '-1', '1'.repeat(16))
+  // Half of the lengths are plain, or too few pairs of heads would differ only in them.
+  const length = fc.oneof(
+    fc.constantFrom('0', '7', '70'),
+    fc.constantFrom('0', '007', '', '7 ', '7x', '-1', '1'.repeat(16)),
+  )
   const line = fc.oneof(
     length.map(value => `Content-Length: ${value}`),
     length.map(value => `x-content-length: ${value}`),

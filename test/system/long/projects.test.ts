@@ -41,9 +41,9 @@ test('the project of the guide: diff, atomic deploy, redeploy and stage', async 
   const { items } = await fnd.api('GET', '/fnd/v1/audit')
   const steps = items.filter(({ action }: { action: string }) => /upload|trial/.test(action))
   const lockEntries = 2 * ['acquire', 'release'].length
-  // A deploy also records its beginning and its success. The first begins before its app exists.
-  const attemptEntries = 2 * ['put', 'succeed'].length - 1
-  expect(await index()).toBe(before + steps.length + lockEntries + attemptEntries + 1)
+  // A deploy also records its beginning and its end.
+  const recordEntries = 2 * ['begin', 'end'].length
+  expect(await index()).toBe(before + steps.length + lockEntries + recordEntries + 1)
   expect(await work.get('/t/shop/orders/7/pay', post)).toBe('pay EUR 256')
   expect(await work.get('/t/shop/orders/7/pay')).toBe('404')
   expect(await work.get('/t/shop/cart/items')).toBe('/items')
@@ -80,7 +80,7 @@ test('an error in one function leaves the whole project unchanged', async () => 
     'code: b.ts, path: /a/:id': /error: b: another trigger already uses \/a\/:id/,
     'code: b.ts, memory: 99999': /error: b: memory/,
     'code: b.ts, memory: lots': /^2 .*app.yaml:2: functions.b.memory must be a whole number/,
-    'code: b.ts, schedules: { x: often }': /error: b: fnd.io\/schedule.x/,
+    'code: b.ts, schedules: { x: often }': /^2 .*app.yaml:2: functions.b.schedules.x has an/,
     'code: b.ts, config: { K: $UNSET }': /\$UNSET is not set/,
     'code: b.ts, expects: { config: [{ name: DB, required: true }] }': /b needs DB/,
     'code: b.ts, build: exit 3': /exit code 3/,

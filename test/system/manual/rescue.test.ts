@@ -53,7 +53,7 @@ async function sql(...statements: string[]): Promise<string> {
       return await run(statements)
     } catch (error) {
       // Docker starts no command while a snapshot has frozen the container.
-      if (!String(error).includes('paused')) throw error
+      if (!`${error} ${Object(error).stdout}`.includes('paused')) throw error
     }
   }
 }
