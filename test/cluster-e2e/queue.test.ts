@@ -168,7 +168,8 @@ describe('on loopback', () => {
       code: 0,
     })
     await restored.start()
-    for (const verb of ['cancel', 'redrive']) await cli(restored, 'calls', verb, call.id)
+    expect(await cli(restored, 'calls', 'cancel', call.id, '--yes')).toMatchObject({ code: 0 })
+    expect(await cli(restored, 'calls', 'redrive', call.id)).toMatchObject({ code: 0 })
     expect((await cli(restored, 'calls', 'result', call.id)).stdout === text).toBe(true)
   })
 
