@@ -70,6 +70,7 @@ services:
   expect(await work.run(hintIn(await work.fails('deploy')))).toMatchObject(complete)
   expect(await work.run(`diff ${work.dir}/compose.yaml ./ops/fnd.yaml`)).toMatchObject(complete)
 
+  // Even --prune keeps the key of `signed`.
   await work.ok('deploy compose.yaml --prune')
   expect((await visitAll()).map(one => one === page)).toEqual([
     false,
@@ -77,7 +78,7 @@ services:
     true,
     true,
     true,
-    true,
+    false,
   ])
   expect(await work.run('deploy compose.yaml')).toMatchObject(complete)
 })
