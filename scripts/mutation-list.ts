@@ -644,7 +644,7 @@ export const mutations: readonly Mutation[] = [
     '58b',
     'a rotation overwrites a secret that was just set',
     ['control'],
-    'src/store/state/kinds/sealed.ts',
+    'src/store/state/kinds/secrets/sealed.ts',
     ' || !isSealedBefore(text(row, column), generation)',
     '',
   ),

@@ -4,7 +4,7 @@
  * file, so requests and streams keep their timing.
  */
 import { afterAll } from 'bun:test'
-import { versionShownBy } from '../src/cli/provenance.ts'
+import { versionShownBy } from '../src/cli/connection/provenance.ts'
 import { floor } from '../src/model/floor.ts'
 
 // Most test files end before compiling their code has paid off.

@@ -4,7 +4,8 @@
 export const coreFiles = [
   /^src\/model\/queue\/retry-policy\.ts$/,
   /^src\/raft\/core\//,
-  /^src\/store\/state\/(apply|columns|commands|kinds?|(kinds|deploys|releases)\/[\w-]+|patch)\.ts$/,
+  /^src\/store\/state\/(apply|columns|commands|kinds?|patch)\.ts$/,
+  /^src\/store\/state\/(kinds|deploys|releases)\//,
   /^src\/store\/queue\/(apply|shares|transaction)\.ts$/,
   /^src\/exec\/(calls\/call|policy|pool\/[\w-]+|start\/(crashes|restarts))\.ts$/,
   /^src\/exec\/docker\/stdio\/(format-\w+|sniff)\.ts$/,

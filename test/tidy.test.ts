@@ -87,8 +87,8 @@ const consoleHelpers = [
   'src/cli/checks/regressions.ts',
   'src/cli/checks/still-current.ts',
   'src/cli/output/start-text.ts',
-  'src/cli/rollouts.ts',
-  'src/cli/service-states.ts',
+  'src/cli/outcome/rollouts.ts',
+  'src/cli/outcome/service-states.ts',
   'src/model/services/start-failure.ts',
   'src/model/warnings/notices.ts',
 ]
@@ -269,7 +269,7 @@ describe('clients of the admin API', () => {
   })
 
   test('take the type of a response from its route, without a cast', () => {
-    const wireTypes = filesOf('src/wire/*.ts').flatMap(
+    const wireTypes = filesOf('src/wire/**/*.ts').flatMap(
       path => textOf(path).match(/(?<=^export type )\w+/gm) ?? [],
     )
     const inParentheses = (depth: number): string =>

@@ -1,7 +1,7 @@
 /** Helpers that the resources of the admin API share. */
 
 import { assert, FndError } from '../base/errors.ts'
-import type { IdSource } from '../base/ids.ts'
+import type { IdSource } from '../base/ids/ids.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Config } from '../config/config.ts'
 import { callsBaseOf } from '../http/server/request.ts'

@@ -6,7 +6,7 @@
 import { NotFoundError, ParseError, ValidationError } from 'elysia'
 import { FndError, withTrueBounds } from '../base/errors.ts'
 import { reportFault, type Unit } from '../base/faults.ts'
-import type { IdSource } from '../base/ids.ts'
+import type { IdSource } from '../base/ids/ids.ts'
 import { errorResponse } from '../http/error-response.ts'
 import type { HttpRequest } from '../http/server/request.ts'
 import { pathOf } from '../http/url.ts'

@@ -6,7 +6,7 @@ import type { InputOf } from '../wire/client.ts'
 import type { ResultOf, RouteKey } from '../wire/routes.ts'
 import { appIdOf, prepareAppCheck } from './checks/app-check.ts'
 import type { RouteResponse } from './client.ts'
-import { type Change, followRollouts, readChange } from './rollouts.ts'
+import { type Change, followRollouts, readChange } from './outcome/rollouts.ts'
 import type { Session } from './session.ts'
 
 export const unansweredText =

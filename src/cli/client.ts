@@ -27,17 +27,17 @@ import {
   targetOf,
 } from '../wire/client.ts'
 import type { LineOf, ResultOf, RouteKey } from '../wire/routes.ts'
-import type { LocalServers } from './machine.ts'
 import {
   notFndError,
   probePath,
   tooOldError,
   versionOfProbe,
   versionShownBy,
-} from './provenance.ts'
-import { noServerError, serverError } from './server-errors.ts'
-import { fetchWithToken, maySendToken } from './token-fetch.ts'
-import { tlsFailure, tlsOptions } from './trust.ts'
+} from './connection/provenance.ts'
+import { noServerError, serverError } from './connection/server-errors.ts'
+import { fetchWithToken, maySendToken } from './connection/token-fetch.ts'
+import { tlsFailure, tlsOptions } from './connection/trust.ts'
+import type { LocalServers } from './machine.ts'
 
 export interface Request {
   readonly method?: string

@@ -7,7 +7,7 @@ import { CliError } from '../base/cli-error.ts'
 import type { ClientConfig } from '../config/config.ts'
 import type { Check } from '../health/checks.ts'
 import type { LocalTrust } from '../tls/local-trust.ts'
-import { unknownCommand } from './unknown-command.ts'
+import { unknownCommand } from './help/unknown-command.ts'
 
 const onServer = 'run it on a Linux machine; to use a server from here, run: fnd login <url>'
 const instead =

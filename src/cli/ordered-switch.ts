@@ -1,7 +1,7 @@
 /** Stops and starts several functions. Clients need their servers until they have finished. */
 import { type OrderedFn, stopGroupsOf } from '../model/services/order.ts'
 import { switchFns } from './changes.ts'
-import { checkServices } from './service-states.ts'
+import { checkServices } from './outcome/service-states.ts'
 import type { Session } from './session.ts'
 
 type Target = OrderedFn & { readonly id: string }

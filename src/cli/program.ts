@@ -11,7 +11,7 @@ import { type Command, CommanderError, Help, type Option } from 'commander'
 import { CliError, CommandExit, exitCodes } from '../base/cli-error.ts'
 import { FndError, StartError } from '../base/errors.ts'
 import { commit, version } from '../base/version.ts'
-import { localContext } from '../config/contexts.ts'
+import { localContext } from '../config/client/contexts.ts'
 import { defaultOf } from '../config/variables.ts'
 import { addAudit } from './access/audit.ts'
 import { addRotate } from './access/rotate.ts'
@@ -51,8 +51,13 @@ import { addContexts } from './develop/contexts/command.ts'
 import { addInit } from './develop/init/command.ts'
 import { flagWarnings } from './flags/function-options.ts'
 import { warnOfRepeats } from './flags/repeated-flags.ts'
-import { usagePointerFor } from './foreign-commands.ts'
 import { addHelp } from './help/command.ts'
+import { usagePointerFor } from './help/foreign-commands.ts'
+import {
+  checkFirstWord,
+  explainUnknownArgument,
+  explainUnknownCommands,
+} from './help/unknown-command.ts'
 import { addUnavailable, isServerCommand, type ServerCommand } from './machine.ts'
 import { addImport } from './migrate/import/command.ts'
 import { addCompletion } from './other/completion.ts'
@@ -61,11 +66,6 @@ import { addCerts } from './server/certs.ts'
 import { addDoctor } from './server/doctor.ts'
 import { CliCommand, type GlobalOptions, type Host, Session } from './session.ts'
 import { isBrokenPipe } from './terminal.ts'
-import {
-  checkFirstWord,
-  explainUnknownArgument,
-  explainUnknownCommands,
-} from './unknown-command.ts'
 
 export function makeProgram(host: Host, addCommands: AddCommand = addAllCommands): Command {
   const program = new CliCommand(host, 'fnd')
@@ -267,7 +267,7 @@ export async function runCli(host: Host): Promise<number> {
     }
     if (isBrokenPipe(error)) return exitCodes.ok
     if (error instanceof CliError && error.failedFn !== undefined) {
-      const { withDownDatabases } = await import('./down-databases.ts')
+      const { withDownDatabases } = await import('./outcome/down-databases.ts')
       const { client } = new Session(host, program.opts<GlobalOptions>())
       return report(host, await withDownDatabases(client, error))
     }

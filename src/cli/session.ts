@@ -1,11 +1,11 @@
 import { Command, type HelpContext } from 'commander'
 import { exitCodesHelp } from '../base/cli-error.ts'
+import { type ContextFlags, localContext, selectServer } from '../config/client/contexts.ts'
 import type { ClientConfig } from '../config/config.ts'
-import { type ContextFlags, localContext, selectServer } from '../config/contexts.ts'
 import { FndClient, type ReceivedNotice } from './client.ts'
-import { isInteractive } from './confirm.ts'
-import { RestartPrompt } from './database-restarts.ts'
-import { DiscardPrompt } from './discards.ts'
+import { isInteractive } from './consent/confirm.ts'
+import { RestartPrompt } from './consent/database-restarts.ts'
+import { DiscardPrompt } from './consent/discards.ts'
 import {
   commandSummary,
   type Example,

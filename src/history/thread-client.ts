@@ -2,7 +2,7 @@
  * The event loop's client for the history's thread. It does not share the store's disk thread,
  * where a long query would delay a checkpoint.
  */
-import { TaskThread } from '../base/task-thread.ts'
+import { TaskThread } from '../base/threads/task-thread.ts'
 import type { Task, TaskResult } from './file.ts'
 import { threadUrl } from './thread-source.ts'
 

@@ -10,9 +10,13 @@ import type { SecretBox } from '../store/secrets.ts'
 import type { Outcome } from '../store/state/applied.ts'
 import type { Command } from '../store/state/commands.ts'
 import { ownerOfRedisPassword } from '../store/state/kinds/redis.ts'
-import { isSealedBefore, type SealedValue, sealedTables } from '../store/state/kinds/sealed.ts'
-import { mapSealed } from '../store/state/kinds/sealed-commands.ts'
-import { ownerOfSecret } from '../store/state/kinds/secrets.ts'
+import {
+  isSealedBefore,
+  type SealedValue,
+  sealedTables,
+} from '../store/state/kinds/secrets/sealed.ts'
+import { mapSealed } from '../store/state/kinds/secrets/sealed-commands.ts'
+import { ownerOfSecret } from '../store/state/kinds/secrets/secrets.ts'
 import type { Reads, State } from '../store/state/state.ts'
 import { accountKeyOwner, keyOwner } from '../tls/stored.ts'
 

@@ -6,8 +6,8 @@ import { createHmac } from 'node:crypto'
 import { deriveKey } from '../cluster/join/token.ts'
 import { formatRing, type KeyRing, parseRing } from '../store/key-ring.ts'
 import { decrypt, encrypt } from '../store/secrets.ts'
-import { type AdminTokenRow, adminIdPrefix } from '../store/state/kinds/admin-token.ts'
-import type { SecretsKeyRow } from '../store/state/kinds/secrets-key.ts'
+import { type AdminTokenRow, adminIdPrefix } from '../store/state/kinds/access/admin-token.ts'
+import type { SecretsKeyRow } from '../store/state/kinds/secrets/secrets-key.ts'
 import type { AdminToken } from './admin-tokens.ts'
 
 export interface RotatedAdminToken {

@@ -2,7 +2,7 @@
 
 import { routeReport } from '../api/cluster/route.ts'
 import { FndError } from '../base/errors.ts'
-import type { IdSource } from '../base/ids.ts'
+import type { IdSource } from '../base/ids/ids.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { PacedTimer } from '../base/time/paced-timer.ts'
 import { pollUntil, withTimeout } from '../base/time/wait.ts'

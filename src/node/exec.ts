@@ -2,7 +2,7 @@
 
 import { join } from 'node:path'
 import { FndError } from '../base/errors.ts'
-import type { IdSource } from '../base/ids.ts'
+import type { IdSource } from '../base/ids/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { systemClock } from '../base/time/clock.ts'
 import { version } from '../base/version.ts'

@@ -2,7 +2,7 @@
 
 import { FndError } from '../base/errors.ts'
 import { onFault, reportFault, unitOfRoute } from '../base/faults.ts'
-import type { IdSource } from '../base/ids.ts'
+import type { IdSource } from '../base/ids/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { backoffMs } from '../base/time/backoff.ts'
 import { backgroundClock, systemClock } from '../base/time/clock.ts'

@@ -4,8 +4,8 @@ import { FndError } from '../base/errors.ts'
 import type { StartSpec } from '../exec/driver.ts'
 import { floor } from '../model/floor.ts'
 import type { RedisNodeDeps, RedisService } from '../redis/service.ts'
+import type { WireRedisStatus } from '../wire/operations/status.ts'
 import type { RedisReport } from '../wire/redis.ts'
-import type { WireRedisStatus } from '../wire/status.ts'
 
 export class RedisNode implements RedisReports, AsyncDisposable {
   readonly #deps: RedisNodeDeps

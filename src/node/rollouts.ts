@@ -1,7 +1,7 @@
 /** Wires rollouts, and the instances that run without calls. */
 
 import { contain, every } from '../base/faults.ts'
-import type { IdSource } from '../base/ids.ts'
+import type { IdSource } from '../base/ids/ids.ts'
 import type { Logger } from '../base/log.ts'
 import { systemClock } from '../base/time/clock.ts'
 import type { PeerHandlerRegistry } from '../cluster/link/handlers.ts'
@@ -22,7 +22,7 @@ import { type RolloutService, rolloutService } from '../rollout/service.ts'
 import { type StandbyDeps, Standbys } from '../rollout/standbys.ts'
 import { WarmUp } from '../rollout/warm-up.ts'
 import { failedWarning, noRoomWarnings } from '../rollout/warnings.ts'
-import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
+import type { RolloutDecision } from '../store/state/kinds/versions/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import type { BalancerNode } from './balancer.ts'
 import type { ClusterNode } from './cluster/cluster.ts'

@@ -1,5 +1,5 @@
 /** What the command line and the console say about a point. */
-import type { WireOffsite } from '../wire/offsite.ts'
+import type { WireOffsite } from '../wire/operations/offsite.ts'
 
 export function remarksOf(point: WireOffsite['points'][number]): string[] {
   const apps = point.incomplete_apps?.join(' and ')

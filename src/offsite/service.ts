@@ -12,7 +12,7 @@ import {
   replacementOf,
 } from '../model/offsite.ts'
 import type { Command } from '../store/state/commands.ts'
-import type { WireOffsite, WireOffsiteProgress } from '../wire/offsite.ts'
+import type { WireOffsite, WireOffsiteProgress } from '../wire/operations/offsite.ts'
 import { type BucketTraits, claimPrefix, findOwner, probeBucket } from './bucket/ownership.ts'
 import { type Owner, Repository } from './bucket/repository.ts'
 import { S3Bucket } from './bucket/s3.ts'

@@ -1,6 +1,6 @@
 /** The event loop's client for the thread of one job. */
 import { FndError } from '../base/errors.ts'
-import { TaskThread } from '../base/task-thread.ts'
+import { TaskThread } from '../base/threads/task-thread.ts'
 import type { OffsiteTarget } from '../model/offsite.ts'
 import type { BucketTasks } from './tasks.ts'
 import type { BucketRequest, BucketResponse } from './thread.ts'

@@ -14,7 +14,7 @@ import type { CancelledRun, ChangeResult, ChangeResults, Content } from '../stor
 import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { type CallRow, isFinished } from '../store/queue/rows.ts'
-import type { Audit } from '../store/state/kinds/audit.ts'
+import type { Audit } from '../store/state/kinds/access/audit.ts'
 import { type CallFilter, indexFor, needsNodes, rowTestOf } from './call-filter.ts'
 import type { Contents } from './contents.ts'
 import {

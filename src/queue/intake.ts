@@ -14,7 +14,7 @@ import {
   sharesSince,
 } from '../store/queue/commands.ts'
 import { shareOf } from '../store/queue/shares.ts'
-import type { Audit } from '../store/state/kinds/audit.ts'
+import type { Audit } from '../store/state/kinds/access/audit.ts'
 import { Batcher, inlineBytes } from './batcher.ts'
 import { type Contents, noBytes } from './contents.ts'
 import { digest, encodeHead, type Instructions } from './envelope.ts'

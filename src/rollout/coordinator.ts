@@ -11,7 +11,7 @@
 import { FndError } from '../base/errors.ts'
 import { isLostFor } from '../cluster/lost-nodes.ts'
 import { groupOfRoute } from '../model/services/replica-groups.ts'
-import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
+import type { RolloutDecision } from '../store/state/kinds/versions/rollouts.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { decide } from './decide.ts'
 import type { GroupSequencer, MemberRollout } from './groups/sequencer.ts'

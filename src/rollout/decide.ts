@@ -5,7 +5,7 @@
  */
 import type { Holding } from '../exec/pool/holding.ts'
 import type { Rollout, RolloutStep } from '../model/deploys/rollout.ts'
-import type { RolloutDecision } from '../store/state/kinds/rollouts.ts'
+import type { RolloutDecision } from '../store/state/kinds/versions/rollouts.ts'
 import { isUndecided, mergeWorkers, type WorkerReport, workerFailureOf } from './workers.ts'
 
 /**

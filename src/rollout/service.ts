@@ -1,6 +1,6 @@
 /** Rollouts as the API sees them: which changes get one, and how far they are. */
 
-import type { IdSource } from '../base/ids.ts'
+import type { IdSource } from '../base/ids/ids.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ExecParts } from '../exec/parts.ts'
 import { hasBegun, type Rollout, stopsFirst } from '../model/deploys/rollout.ts'

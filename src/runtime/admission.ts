@@ -1,7 +1,7 @@
 /** Keeps recalled calls and end queries from reaching the function, and hides tickets from it. */
 import type { IncomingMessage } from 'node:http'
 import { endQuery } from '../http/runtime-protocol.ts'
-import { runningHandlers } from './running.ts'
+import { runningHandlers } from './stops/running.ts'
 import { type Tickets, ticketHeader } from './tickets.ts'
 
 /** The runtime's side of `Tickets`. */

@@ -2,13 +2,13 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { ownResponseTo } from './admission.ts'
 import { Call } from './call.ts'
-import { encodeError, encodeValue } from './encode.ts'
-import type { HandlerForm } from './forms.ts'
+import { encodeError, encodeValue } from './forms/encode.ts'
+import type { HandlerForm } from './forms/forms.ts'
+import { BodyTooLargeError } from './forms/whole-body.ts'
 import { CallOutput } from './output.ts'
-import { pendingWork } from './pending-work.ts'
-import { runningHandlers } from './running.ts'
+import { pendingWork } from './stops/pending-work.ts'
+import { runningHandlers } from './stops/running.ts'
 import { describeThrown } from './thrown.ts'
-import { BodyTooLargeError } from './whole-body.ts'
 
 type HandlerResult = Response | Promise<Response>
 

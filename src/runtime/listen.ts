@@ -13,9 +13,9 @@ import { endQuery } from '../http/runtime-protocol.ts'
 import { admitsNode, ownResponseTo } from './admission.ts'
 import { peerOf, socketOfVisitor, withOriginalUrl } from './caller.ts'
 import { catchHandlerErrors, serverPrototypes } from './node-errors.ts'
-import { followHandler } from './node-handlers.ts'
-import { pendingWork } from './pending-work.ts'
-import { runningHandlers } from './running.ts'
+import { followHandler } from './stops/node-handlers.ts'
+import { pendingWork } from './stops/pending-work.ts'
+import { runningHandlers } from './stops/running.ts'
 
 const socketName = 'http.sock'
 const fndPath = /^\/(?:t|r|invoke|v[12]|fnd)\//

@@ -8,12 +8,12 @@ import { hasShortBody } from './call.ts'
 import { Calls } from './calls.ts'
 import type { Engine, Exports } from './engine.ts'
 import { installFileImports } from './file-imports.ts'
+import { FunctionSocket, serveHandshake } from './forms/websocket.ts'
 import { installDeno } from './platforms/deno.ts'
 import { installWorkersModule } from './platforms/globals.ts'
 import { installRuntime } from './runtime.ts'
 import { startRuntime } from './start.ts'
 import { Tickets } from './tickets.ts'
-import { FunctionSocket, serveHandshake } from './websocket.ts'
 
 const calls = new Calls()
 

@@ -4,8 +4,8 @@
  */
 
 import type { Server, ServerResponse } from 'node:http'
-import { followExpressRoutes } from './express-routes.ts'
-import { watchHandler } from './node-handlers.ts'
+import { followExpressRoutes } from './stops/express-routes.ts'
+import { watchHandler } from './stops/node-handlers.ts'
 import { describeThrown } from './thrown.ts'
 
 type Http = typeof import('node:http')

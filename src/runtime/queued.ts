@@ -2,10 +2,10 @@
  * Recognises calls from the queue and from schedules. It relies only on headers that fnd removes
  * from every incoming request, so a synchronous call cannot pass for one.
  */
-import { timeOfId } from '../base/ids.ts'
+import { timeOfId } from '../base/ids/ids.ts'
 import { visitorHeader } from '../http/trigger-request.ts'
 import type { Call } from './call.ts'
-import { inputFrom } from './input.ts'
+import { inputFrom } from './forms/input.ts'
 
 export interface QueuedCall {
   /** The same in every attempt. */

@@ -6,10 +6,10 @@ import { isDecodedByFetch } from './fixes/decoded.ts'
 import { globalDispatcher } from './fixes/dispatcher/choice.ts'
 import { preloadInChildren, preloadInNodeThreads } from './fixes/inheritance.ts'
 import { bundledPreload, fixesPreloadName, preloadName } from './fixes/names.ts'
+import { WebSocketPair } from './forms/websocket.ts'
 import type { ServerInterceptor } from './listen.ts'
 import { awslambda } from './platforms/lambda.ts'
 import { installWorkerEvents } from './platforms/service-worker.ts'
-import { WebSocketPair } from './websocket.ts'
 
 export function installRuntime(
   interceptor: ServerInterceptor,

@@ -1,7 +1,7 @@
 /** The memory that the instances and workers of some functions use now, on all nodes. */
 import type { AllInstances } from '../cluster/instances.ts'
 import type { NodeId } from '../raft/core/types.ts'
-import type { WireMemoryUse } from '../wire/status.ts'
+import type { WireMemoryUse } from '../wire/operations/status.ts'
 import type { ClusterUsage } from './usage.ts'
 
 export interface MemoryUseDeps {

@@ -7,7 +7,7 @@ import { joinLists, PeerMethod } from '../cluster/link/peer-method.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import type { WireQuotaUse } from '../wire/status.ts'
+import type { WireQuotaUse } from '../wire/operations/status.ts'
 
 /** Bounds the size of a scrape. */
 const appsMax = 250

@@ -5,7 +5,7 @@ import type { ClusterParts } from '../cluster/parts.ts'
 import type { ManagedPool } from '../exec/managed-pool.ts'
 import type { DiskSpace } from '../health/disk.ts'
 import type { NodeId } from '../raft/core/types.ts'
-import type { NodeLoad } from '../wire/status.ts'
+import type { NodeLoad } from '../wire/operations/status.ts'
 import type { Scale } from './scale.ts'
 
 /** One node's share. Peers send it as JSON. */

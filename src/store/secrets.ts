@@ -18,7 +18,7 @@ import {
   secretsKeyBytes,
   withKey,
 } from './key-ring.ts'
-import { generationOf, prefixOf } from './state/kinds/sealed.ts'
+import { generationOf, prefixOf } from './state/kinds/secrets/sealed.ts'
 
 export const secretsKeyFile = 'secrets.key'
 const nonceBytes = 12

@@ -2,7 +2,7 @@
 
 import { shellWord } from '../base/shell-word.ts'
 import { wildcardOf } from '../model/routing/hosts.ts'
-import type { WireMissingCertificate } from '../wire/cluster.ts'
+import type { WireMissingCertificate } from '../wire/operations/cluster.ts'
 import { isPublicName } from './acme-plan.ts'
 import { hasFailedValidation } from './acme-retries.ts'
 import type { CertificateStatus } from './health.ts'

@@ -15,7 +15,7 @@ import {
   type Volume,
   type VolumeChange,
 } from '../model/volumes/volume.ts'
-import type { Audit } from '../store/state/kinds/audit.ts'
+import type { Audit } from '../store/state/kinds/access/audit.ts'
 import type { Contact } from './decide.ts'
 
 /** How long a node that has announced its stop counts as restarting. */

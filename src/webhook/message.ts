@@ -1,6 +1,6 @@
 /** The JSON that the webhook gets. Slack and Mattermost show `text`, and Discord `content`. */
 import type { Alert, News } from '../model/warnings/webhook.ts'
-import type { WireAlert } from '../wire/webhook.ts'
+import type { WireAlert } from '../wire/operations/webhook.ts'
 import { discordContentOf, slackTextOf } from './markup.ts'
 
 export interface Sender {

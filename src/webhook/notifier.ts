@@ -25,7 +25,7 @@ import {
 } from '../model/warnings/webhook.ts'
 import type { SecretBox } from '../store/secrets.ts'
 import type { State } from '../store/state/state.ts'
-import type { WireWebhook } from '../wire/webhook.ts'
+import type { WireWebhook } from '../wire/operations/webhook.ts'
 import { decide, type Track } from './decide.ts'
 import { type Message, messageOf, type Sender, testMessageOf, wireAlertOf } from './message.ts'
 import { post } from './post.ts'

@@ -9,7 +9,7 @@ import type { ClusterStatus } from '../cluster/members/control.ts'
 import type { ClusterParts } from '../cluster/parts.ts'
 import type { Config } from '../config/config.ts'
 import type { SecretBox } from '../store/secrets.ts'
-import type { WireWebhook } from '../wire/webhook.ts'
+import type { WireWebhook } from '../wire/operations/webhook.ts'
 import type { Notifier } from './notifier.ts'
 
 export interface WebhookService {

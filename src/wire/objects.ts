@@ -1,6 +1,6 @@
 /** Apps, functions and triggers in Fn's API v2. Unknown fields of a request are ignored. */
 import { t } from 'elysia'
-import { idForm } from '../base/ids.ts'
+import { idForm } from '../base/ids/ids.ts'
 import { functionSettings } from '../model/settings/function-settings.ts'
 import type { Setting } from '../model/settings/setting.ts'
 import {

@@ -1,10 +1,8 @@
 /** Every route of the admin API, and the types that handlers and clients derive from them. */
 
 import type { TSchema } from 'elysia'
-import { accessRoutes } from './access.ts'
 import { bundleRoutes } from './bundles.ts'
 import { callRoutes } from './calls.ts'
-import { clusterRoutes } from './cluster.ts'
 import { compatRoutes } from './compat.ts'
 import { deployRoutes } from './deploys.ts'
 import { execRoutes } from './exec.ts'
@@ -13,16 +11,18 @@ import { historyRoutes } from './history.ts'
 import { imageRoutes } from './images.ts'
 import { logRoutes } from './logs.ts'
 import { objectRoutes } from './objects.ts'
-import { offsiteRoutes } from './offsite.ts'
+import { accessRoutes } from './operations/access.ts'
+import { clusterRoutes } from './operations/cluster.ts'
+import { offsiteRoutes } from './operations/offsite.ts'
+import { statusRoutes } from './operations/status.ts'
+import { webhookRoutes } from './operations/webhook.ts'
 import { redisRoutes } from './redis.ts'
 import type { Json, RouteDefinition } from './route.ts'
 import { scheduleRoutes } from './schedules.ts'
 import { secretRoutes } from './secrets.ts'
 import { serviceRoutes } from './services.ts'
-import { statusRoutes } from './status.ts'
 import { versionRoutes } from './versions.ts'
 import { volumeRoutes } from './volumes.ts'
-import { webhookRoutes } from './webhook.ts'
 
 export const adminRoutes = {
   ...objectRoutes,

@@ -5,7 +5,7 @@ import { decodeText } from '../../src/base/text.ts'
 import { keyJson } from '../../src/cli/flags/options.ts'
 import { parseBatch } from '../../src/gateway/queued/batch.ts'
 import type { Fn } from '../../src/model/objects.ts'
-import { inputFrom } from '../../src/runtime/input.ts'
+import { inputFrom } from '../../src/runtime/forms/input.ts'
 
 const json = '{\n"name":"Zoë"}'
 const latin1 = Buffer.from(json, 'latin1')

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { IdSource, idForm } from '../../src/base/ids.ts'
+import { IdSource, idForm } from '../../src/base/ids/ids.ts'
 
 const digits = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
 const bitsOf = (id: string) =>

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { TaskThread } from '../../src/base/task-thread.ts'
+import { TaskThread } from '../../src/base/threads/task-thread.ts'
 
 const source = `let count = 0
   self.onmessage = ({ data }) => {

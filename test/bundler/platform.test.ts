@@ -15,7 +15,7 @@ import {
   shimTarget,
   slashed,
 } from '../../src/bundler/platform.ts'
-import { userDir } from '../../src/config/user-dirs.ts'
+import { userDir } from '../../src/config/client/user-dirs.ts'
 
 test('paths and link targets in a bundle have forward slashes', () => {
   expect(relativePath('C:\\shop', 'c:\\shop\\lib\\a.ts', 'win32')).toBe('lib/a.ts')

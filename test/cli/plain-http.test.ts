@@ -1,6 +1,6 @@
 /** The network is faked: requests for other hosts are recorded, and go to a node on loopback. */
 import { afterEach, beforeEach, expect, spyOn, test } from 'bun:test'
-import { fetchWithToken } from '../../src/cli/token-fetch.ts'
+import { fetchWithToken } from '../../src/cli/connection/token-fetch.ts'
 import { serverOfFile } from '../api/access/server.ts'
 import { temporaryDir } from '../store/sample.ts'
 import { runInProcess } from './in-process.ts'
@@ -93,7 +93,7 @@ test('a redirect takes no token to plain HTTP, nor to another origin', async () 
 test("a request for this machine does not go to the environment's proxy", async () => {
   const fetch = () => new Response('proxy')
   await using proxy = Bun.serve({ hostname: '127.0.0.1', port: 0, fetch })
-  const module = Bun.resolveSync('../../src/cli/token-fetch.ts', import.meta.dir)
+  const module = Bun.resolveSync('../../src/cli/connection/token-fetch.ts', import.meta.dir)
   const script = `const { fetchWithToken } = await import('${module}')
     console.log(await (await fetchWithToken('${server.url}/version', {}, {})).text())`
   const child = Bun.spawn([process.execPath, '-e', script], { env: { HTTP_PROXY: proxy.url.href } })

@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { contextName, loginUrl } from '../../src/cli/develop/contexts/login.ts'
-import { type ContextFlags, selectServer } from '../../src/config/contexts.ts'
+import { type ContextFlags, selectServer } from '../../src/config/client/contexts.ts'
 
 const stored = {
   current: 'prod',

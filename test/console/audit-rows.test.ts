@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { cursorOf } from '../../src/api/queue/page.ts'
 import { auditPageOf, auditRowsOf } from '../../src/console/lib/audit-rows.ts'
-import type { WireAuditRecord } from '../../src/wire/access.ts'
+import type { WireAuditRecord } from '../../src/wire/operations/access.ts'
 
 /** Each line is `second actor action app/object summary`, oldest first. Ids count from 1. */
 function recordsOf(...lines: string[]): WireAuditRecord[] {

@@ -84,7 +84,7 @@ test('each template deploys and answers, and its types are those of the real con
 
   work.write({
     'my-job/report.ts': `${readFileSync(join(work.dir, 'my-job/report.ts'))}// mine`,
-    'same.ts': `import type { Context as Real } from '${root}/src/runtime/context.ts'
+    'same.ts': `import type { Context as Real } from '${root}/src/runtime/forms/context.ts'
       import type { Context } from './my-function/fnd'
       export const same = (a: Context, b: Real): [Pick<Real, keyof Real>, Context] => [a, b]`,
     'tsconfig.json': JSON.stringify({

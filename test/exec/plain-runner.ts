@@ -1,4 +1,4 @@
-import { IdSource } from '../../src/base/ids.ts'
+import { IdSource } from '../../src/base/ids/ids.ts'
 import { systemClock } from '../../src/base/time/clock.ts'
 import { Runner, type RunnerOptions } from '../../src/exec/runner.ts'
 import type { Starter } from '../../src/exec/start/starter.ts'

@@ -6,7 +6,7 @@ import { hopByHopNames } from '../../src/http/headers.ts'
 import { pairsOf } from '../../src/http/server/response.ts'
 import { contractLines } from '../../src/http/trigger-request.ts'
 import { Call } from '../../src/runtime/call.ts'
-import { inputFrom } from '../../src/runtime/input.ts'
+import { inputFrom } from '../../src/runtime/forms/input.ts'
 import { seeded } from '../seed.ts'
 
 const own = 'fn-call-id: 1\r\nfn-deadline: d\r\n'

@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { bucketFrom } from '../../src/config/bucket.ts'
+import { bucketFrom } from '../../src/config/client/bucket.ts'
 import { emptyReport } from '../../src/model/offsite.ts'
 import { locateBucket } from '../../src/offsite/bucket/address.ts'
 import { signedHeaders } from '../../src/offsite/bucket/signature.ts'

@@ -1,6 +1,6 @@
 /** What the responses of different stores mean. */
 import { expect, test } from 'bun:test'
-import { bucketFrom } from '../../src/config/bucket.ts'
+import { bucketFrom } from '../../src/config/client/bucket.ts'
 import { probeBucket } from '../../src/offsite/bucket/ownership.ts'
 import { Repository } from '../../src/offsite/bucket/repository.ts'
 import { S3Bucket } from '../../src/offsite/bucket/s3.ts'

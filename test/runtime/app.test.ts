@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'bun:test'
-import { isApp, isBoundToApp } from '../../src/runtime/app.ts'
+import { isApp, isBoundToApp } from '../../src/runtime/forms/app.ts'
 
 const functionOf = (source: string) => new Function(`return ${source}`)() as () => unknown
 

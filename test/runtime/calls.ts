@@ -1,10 +1,10 @@
 /** Calls a module's form in this process, with the headers that fnd sends to the worker. */
 import { assert } from '../../src/base/errors.ts'
-import { IdSource } from '../../src/base/ids.ts'
+import { IdSource } from '../../src/base/ids/ids.ts'
 import { runtimeHead } from '../../src/http/client/runtime-head.ts'
 import { pairsOf } from '../../src/http/server/response.ts'
 import { Call } from '../../src/runtime/call.ts'
-import { type FormDeps, formOf } from '../../src/runtime/forms.ts'
+import { type FormDeps, formOf } from '../../src/runtime/forms/forms.ts'
 
 type Fields = Readonly<Record<string, string>>
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import * as fc from 'fast-check'
 import { formatRing, type KeyRing, parseRing, withKey } from '../../src/store/key-ring.ts'
 import { SecretBox } from '../../src/store/secrets.ts'
-import { identityOfSealed } from '../../src/store/state/kinds/sealed.ts'
+import { identityOfSealed } from '../../src/store/state/kinds/secrets/sealed.ts'
 import { seeded } from '../seed.ts'
 import { temporaryDir } from './sample.ts'
 

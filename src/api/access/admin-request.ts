@@ -18,7 +18,7 @@ import {
 import type { RolloutService } from '../../rollout/service.ts'
 import type { Outcome } from '../../store/state/applied.ts'
 import { type Command, mapSteps, type ObjectCommand, stepsIn } from '../../store/state/commands.ts'
-import type { Audit } from '../../store/state/kinds/audit.ts'
+import type { Audit } from '../../store/state/kinds/access/audit.ts'
 import type { State } from '../../store/state/state.ts'
 import {
   type AppState,

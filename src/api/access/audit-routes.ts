@@ -1,9 +1,9 @@
 /** Lists the audit log. */
 import { FndError } from '../../base/errors.ts'
 import { invalidField } from '../../gateway/queued/options.ts'
-import type { AuditPage } from '../../store/state/kinds/audit.ts'
-import { dayMs } from '../../store/state/kinds/audit-retention.ts'
-import type { WireAuditRecord } from '../../wire/access.ts'
+import type { AuditPage } from '../../store/state/kinds/access/audit.ts'
+import { dayMs } from '../../store/state/kinds/access/audit-retention.ts'
+import type { WireAuditRecord } from '../../wire/operations/access.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'

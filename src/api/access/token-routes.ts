@@ -6,9 +6,13 @@ import { type Role, roles } from '../../model/access.ts'
 import { namesOfCreated } from '../../model/created-tokens.ts'
 import { hostAddresses } from '../../model/routing/hosts.ts'
 import { notice } from '../../model/warnings/notices.ts'
-import { tokenCreatorsSince } from '../../store/state/kinds/token-creators.ts'
-import type { StoredToken } from '../../store/state/kinds/tokens.ts'
-import { accessTokenBody, type WireAccessToken, type WireCreatedTokens } from '../../wire/access.ts'
+import { tokenCreatorsSince } from '../../store/state/kinds/access/token-creators.ts'
+import type { StoredToken } from '../../store/state/kinds/access/tokens.ts'
+import {
+  accessTokenBody,
+  type WireAccessToken,
+  type WireCreatedTokens,
+} from '../../wire/operations/access.ts'
 import { type AdminDeps, deletedResponse, stampFrom } from '../admin.ts'
 import type { NodeReports } from '../cluster/node.ts'
 import type { RouteHandlers } from '../handlers.ts'

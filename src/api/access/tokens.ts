@@ -9,7 +9,7 @@ import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
 import { backgroundClock, type Clock } from '../../base/time/clock.ts'
 import { tokenPrefix } from '../../model/access.ts'
-import type { StoredToken, Token } from '../../store/state/kinds/tokens.ts'
+import type { StoredToken, Token } from '../../store/state/kinds/access/tokens.ts'
 import type { State } from '../../store/state/state.ts'
 
 /** Longer than an election. It must be the same on all nodes. */

@@ -1,8 +1,8 @@
 /** The certificates of the TLS listener. Keys never leave the nodes. */
 import { FndError } from '../../base/errors.ts'
-import type { Audit } from '../../store/state/kinds/audit.ts'
+import type { Audit } from '../../store/state/kinds/access/audit.ts'
 import type { CertificateStatus } from '../../tls/health.ts'
-import type { WireCertificate, WireMissingCertificate } from '../../wire/cluster.ts'
+import type { WireCertificate, WireMissingCertificate } from '../../wire/operations/cluster.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'

@@ -9,9 +9,9 @@ import type {
   PendingJoin,
 } from '../../cluster/members/control.ts'
 import { holdConnection } from '../../http/server/request.ts'
-import type { Audit } from '../../store/state/kinds/audit.ts'
-import type { WireNode, WirePending } from '../../wire/cluster.ts'
-import type { WireCluster } from '../../wire/status.ts'
+import type { Audit } from '../../store/state/kinds/access/audit.ts'
+import type { WireNode, WirePending } from '../../wire/operations/cluster.ts'
+import type { WireCluster } from '../../wire/operations/status.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'

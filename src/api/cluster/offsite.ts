@@ -12,7 +12,7 @@ import {
 } from '../../model/offsite.ts'
 import type { JobRequest } from '../../offsite/methods.ts'
 import type { OffsiteService } from '../../offsite/service.ts'
-import type { OffsiteEvent } from '../../wire/offsite.ts'
+import type { OffsiteEvent } from '../../wire/operations/offsite.ts'
 import { type AdminDeps, deletedResponse } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'

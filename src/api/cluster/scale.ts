@@ -1,7 +1,7 @@
 /** The scaling advice: whether the cluster needs more machines or fewer. */
 
 import type { ScaleReport } from '../../status/scale.ts'
-import type { WireScale } from '../../wire/status.ts'
+import type { WireScale } from '../../wire/operations/status.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
 

@@ -1,7 +1,7 @@
 /** Signs a browser in to the console, through a one-time link. */
 import type { Clock } from '../../base/time/clock.ts'
 import type { HttpRequest } from '../../http/server/request.ts'
-import type { WireLink } from '../../wire/access.ts'
+import type { WireLink } from '../../wire/operations/access.ts'
 import type { JsonResponse } from '../../wire/route.ts'
 import type { Guard } from '../access/guard.ts'
 import type { Authorizer } from '../auth.ts'

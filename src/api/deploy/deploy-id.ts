@@ -1,5 +1,5 @@
 import { FndError } from '../../base/errors.ts'
-import { idForm } from '../../base/ids.ts'
+import { idForm } from '../../base/ids/ids.ts'
 import { deployIdHeader, noDeployId } from '../../model/access.ts'
 
 /**

@@ -3,7 +3,11 @@
 import { FndError } from '../../base/errors.ts'
 import { fileSecretPrefix } from '../../model/images/mounted-files.ts'
 import { deployedSecretsOf } from '../../model/settings/settings.ts'
-import { ownerOfSecret, type SecretScope, secretsMax } from '../../store/state/kinds/secrets.ts'
+import {
+  ownerOfSecret,
+  type SecretScope,
+  secretsMax,
+} from '../../store/state/kinds/secrets/secrets.ts'
 import type { SecretsInput } from '../../wire/secrets.ts'
 import { type AdminDeps, fnStampFrom, requireApp, requireFn } from '../admin.ts'
 import type { Encrypter } from '../deploy/registries.ts'

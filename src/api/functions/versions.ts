@@ -8,13 +8,13 @@ import { bundleSettings } from '../../model/images/stored-image.ts'
 import type { Fn } from '../../model/objects.ts'
 import { digestSetting, settingPrefix } from '../../model/settings/settings.ts'
 import type { Command } from '../../store/state/commands.ts'
-import { startSettingsOf } from '../../store/state/kinds/start-settings.ts'
+import { startSettingsOf } from '../../store/state/kinds/versions/start-settings.ts'
 import {
   asVersion,
   currentOf,
   type Traffic,
   type Version,
-} from '../../store/state/kinds/versions.ts'
+} from '../../store/state/kinds/versions/versions.ts'
 import type { WireVersion } from '../../wire/versions.ts'
 import { type AdminDeps, publicBase, requireFn } from '../admin.ts'
 import type { WantedFilesDeps } from '../deploy/wanted-files.ts'

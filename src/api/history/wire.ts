@@ -3,7 +3,7 @@
 import type { RankedFn, Ranking, Series } from '../../history/cluster.ts'
 import { type Figures, percentileMs } from '../../history/figures.ts'
 import type { Query } from '../../history/query.ts'
-import type { PastDeploy } from '../../store/state/kinds/versions.ts'
+import type { PastDeploy } from '../../store/state/kinds/versions/versions.ts'
 import type { WireFigures, WireHistory, WireRankedFn, WireTop } from '../../wire/history.ts'
 import { timeText } from '../objects/json.ts'
 

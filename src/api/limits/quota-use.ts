@@ -1,5 +1,5 @@
 /** Shows how much of their memory quotas apps use. */
-import type { WireQuotaUse } from '../../wire/status.ts'
+import type { WireQuotaUse } from '../../wire/operations/status.ts'
 import type { Guard } from '../access/guard.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'

@@ -11,7 +11,7 @@ import {
   ownerOfSecret,
   type PlannedFn,
   type SecretsCommand,
-} from '../../store/state/kinds/secrets.ts'
+} from '../../store/state/kinds/secrets/secrets.ts'
 import type { ProjectFn } from '../../wire/deploys.ts'
 import type { AdminDeps } from '../admin.ts'
 import { checkSecret, checkSecretCount } from '../functions/secrets.ts'

@@ -5,7 +5,7 @@ import type { App, Fn } from '../../model/objects.ts'
 import type { ReleasedFn } from '../../model/releases/release.ts'
 import { deployedSecretsOf } from '../../model/settings/settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
-import { ownerOfSecret, type SecretsCommand } from '../../store/state/kinds/secrets.ts'
+import { ownerOfSecret, type SecretsCommand } from '../../store/state/kinds/secrets/secrets.ts'
 import type { AdminDeps } from '../admin.ts'
 import type { SecretsDeps } from '../projects/secrets.ts'
 

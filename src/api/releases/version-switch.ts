@@ -11,8 +11,8 @@ import {
 } from '../../model/settings/settings.ts'
 import { mountsVolume } from '../../model/volumes/volume-settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
-import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
-import type { SecretsCommand } from '../../store/state/kinds/secrets.ts'
+import { identityOfSealed } from '../../store/state/kinds/secrets/sealed.ts'
+import type { SecretsCommand } from '../../store/state/kinds/secrets/secrets.ts'
 import type { Reads } from '../../store/state/state.ts'
 
 /** The version's encrypted values that differ from the present ones, with `''` for none. */

@@ -7,7 +7,7 @@ import { isStopped } from '../../model/services/stopped.ts'
 import { type Notice, notice } from '../../model/warnings/notices.ts'
 import { replacesInstances } from '../../rollout/affected.ts'
 import type { Command } from '../../store/state/commands.ts'
-import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
+import { identityOfSealed } from '../../store/state/kinds/secrets/sealed.ts'
 import type { FnChange, Transition } from '../../store/state/transition.ts'
 import type { Facts } from './rule.ts'
 

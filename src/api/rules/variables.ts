@@ -11,7 +11,7 @@ import {
 import { namedGroupsOf } from '../../model/services/group-names.ts'
 import { restoringSetting } from '../../model/settings/settings.ts'
 import { notice } from '../../model/warnings/notices.ts'
-import { ownerOfSecret } from '../../store/state/kinds/secrets.ts'
+import { ownerOfSecret } from '../../store/state/kinds/secrets/secrets.ts'
 import type { AppState, Transition } from '../../store/state/transition.ts'
 import type { Facts, Rule } from './rule.ts'
 

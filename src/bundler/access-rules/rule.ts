@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { homeFrom } from '../../config/user-dirs.ts'
+import { homeFrom } from '../../config/client/user-dirs.ts'
 import type { DroppedRule } from '../../model/manifests/dropped-rule.ts'
 import { statOf } from '../trace/references.ts'
 

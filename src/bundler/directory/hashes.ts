@@ -2,7 +2,7 @@
 
 import { availableParallelism } from 'node:os'
 import { hashUnchanged } from '../../base/files/hash-file.ts'
-import { TaskThread } from '../../base/task-thread.ts'
+import { TaskThread } from '../../base/threads/task-thread.ts'
 import type { FileOnDisk } from '../bundle.ts'
 import type { HashCache } from './hash-cache.ts'
 import { hashThreadUrl } from './hash-thread-source.ts'

@@ -1,7 +1,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import { auditTarget } from '../../base/format.ts'
-import type { WireAuditRecord } from '../../wire/access.ts'
 import type { QueryOf } from '../../wire/client.ts'
+import type { WireAuditRecord } from '../../wire/operations/access.ts'
 import { addTimeOptions, wholeNumber } from '../flags/options.ts'
 import { printTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'

@@ -1,7 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { roles } from '../../model/access.ts'
 import { namesOfCreated } from '../../model/created-tokens.ts'
-import type { WireAccessToken } from '../../wire/access.ts'
+import type { WireAccessToken } from '../../wire/operations/access.ts'
 import { joinValues, wholeSeconds } from '../flags/options.ts'
 import { formatTable } from '../output/table.ts'
 import type { CliCommand, Session } from '../session.ts'

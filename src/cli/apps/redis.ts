@@ -1,7 +1,7 @@
 import { isLoopback } from '../../base/parse/address.ts'
 import type { WireRedis } from '../../wire/redis.ts'
 import { changeAndWait } from '../changes.ts'
-import { requireConsent, yesOption } from '../confirm.ts'
+import { requireConsent, yesOption } from '../consent/confirm.ts'
 import { noWaitOption } from '../flags/options.ts'
 import { requireApp } from '../objects.ts'
 import { formatFields, printTable } from '../output/table.ts'

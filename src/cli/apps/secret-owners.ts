@@ -4,6 +4,7 @@ import { nearNames } from '../../base/near.ts'
 import type { SecretsInput, WirePendingSecret, WireSecret } from '../../wire/secrets.ts'
 import { changeAndWait } from '../changes.ts'
 import type { FndClient } from '../client.ts'
+import { hasCode } from '../connection/server-errors.ts'
 import {
   findApp,
   GroupNameError,
@@ -12,7 +13,6 @@ import {
   requireFn,
   requireOwnerApp,
 } from '../objects.ts'
-import { hasCode } from '../server-errors.ts'
 import type { Session } from '../session.ts'
 
 export interface SecretOwner {

@@ -1,6 +1,6 @@
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
-import { yesOption } from '../confirm.ts'
+import { yesOption } from '../consent/confirm.ts'
 import { type EnvFiles, envFile, readTextFile } from '../env-file.ts'
 import { noWaitOption, ownerArgumentHelp } from '../flags/options.ts'
 import { listSecrets } from '../objects.ts'

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { CliError } from '../../base/cli-error.ts'
 import { createOnce } from '../../base/files/fsync.ts'
-import { bucketFrom } from '../../config/bucket.ts'
+import { bucketFrom } from '../../config/client/bucket.ts'
 import {
   type BucketAddress,
   type BucketCredentials,
@@ -12,7 +12,7 @@ import {
 } from '../../model/offsite.ts'
 import { locateBucket } from '../../offsite/bucket/address.ts'
 import { sizeText } from '../../volumes/messages/texts.ts'
-import type { WireOffsiteProgress } from '../../wire/offsite.ts'
+import type { WireOffsiteProgress } from '../../wire/operations/offsite.ts'
 import type { Session } from '../session.ts'
 import type { Terminal } from '../terminal.ts'
 

@@ -2,7 +2,7 @@ import { join, resolve } from 'node:path'
 import type { DataSummary } from '../../backup/offline.ts'
 import type { VolumeWhereabouts } from '../../backup/recovered-volumes.ts'
 import { writtenUploadsDirOf } from '../../exec/docker/files/upload-claims.ts'
-import { confirmLoss } from '../confirm.ts'
+import { confirmLoss } from '../consent/confirm.ts'
 import type { CliCommand } from '../session.ts'
 import { warnOfMissing } from './restore.ts'
 

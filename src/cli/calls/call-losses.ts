@@ -1,6 +1,6 @@
 /** Asks before calls are cancelled or dropped, unless the command would affect none. */
 import type { FilterQuery } from '../../wire/calls.ts'
-import { requireConsent } from '../confirm.ts'
+import { requireConsent } from '../consent/confirm.ts'
 import type { Session } from '../session.ts'
 
 const verbs = {

@@ -2,6 +2,7 @@ import { InvalidArgumentError } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
 import { originText } from '../../model/logs/log-origin.ts'
 import type { WireLogLine } from '../../wire/logs.ts'
+import { hasCode } from '../connection/server-errors.ts'
 import { addTimeOptions } from '../flags/options.ts'
 import {
   explainGroup,
@@ -12,7 +13,6 @@ import {
   requireFn,
 } from '../objects.ts'
 import { plainText } from '../output/terminal-text.ts'
-import { hasCode } from '../server-errors.ts'
 import type { CliCommand, Session } from '../session.ts'
 
 interface LogsOptions {

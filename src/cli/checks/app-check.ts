@@ -7,8 +7,13 @@
 import { CliError } from '../../base/cli-error.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import type { WireService } from '../../wire/services.ts'
+import {
+  checkServices,
+  type Expectation,
+  pollServices,
+  skipsChecks,
+} from '../outcome/service-states.ts'
 import { printable } from '../output/terminal-text.ts'
-import { checkServices, type Expectation, pollServices, skipsChecks } from '../service-states.ts'
 import { type Follower, sleep } from './follower.ts'
 import {
   type Comparison,

@@ -1,5 +1,5 @@
 import { CliError } from '../../base/cli-error.ts'
-import { yesOption } from '../confirm.ts'
+import { yesOption } from '../consent/confirm.ts'
 import type { CliCommand, Session } from '../session.ts'
 
 export function addLeave(program: CliCommand): void {

@@ -1,7 +1,12 @@
 import { CliError } from '../../base/cli-error.ts'
 import { countOf } from '../../base/format.ts'
 import { ageText } from '../../volumes/messages/texts.ts'
-import type { WireRedisStatus, WireScale, WireStatus, WireVirtualIp } from '../../wire/status.ts'
+import type {
+  WireRedisStatus,
+  WireScale,
+  WireStatus,
+  WireVirtualIp,
+} from '../../wire/operations/status.ts'
 import { mebibytes } from '../apps/redis.ts'
 import type { FndClient } from '../client.ts'
 import { collectValues } from '../flags/options.ts'

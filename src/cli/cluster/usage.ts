@@ -1,4 +1,4 @@
-import type { WireUsage } from '../../wire/status.ts'
+import type { WireUsage } from '../../wire/operations/status.ts'
 import { formatTable } from '../output/table.ts'
 import type { CliCommand } from '../session.ts'
 

@@ -1,5 +1,5 @@
 import { CliError } from '../../base/cli-error.ts'
-import type { WireWebhook } from '../../wire/webhook.ts'
+import type { WireWebhook } from '../../wire/operations/webhook.ts'
 import { readTextFile } from '../env-file.ts'
 import type { CliCommand, Session } from '../session.ts'
 

@@ -5,7 +5,7 @@
  */
 
 import { CliError } from '../../base/cli-error.ts'
-import { newIdSource } from '../../base/random-ids.ts'
+import { newIdSource } from '../../base/ids/random-ids.ts'
 import type { Session } from '../session.ts'
 
 /** A report must not hold up the deploy, or its error, for long. */

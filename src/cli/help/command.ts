@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { CliCommand } from '../session.ts'
-import { unknownCommand } from '../unknown-command.ts'
+import { unknownCommand } from './unknown-command.ts'
 
 export function addHelp(program: CliCommand): void {
   program

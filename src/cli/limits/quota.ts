@@ -2,7 +2,7 @@
 import { InvalidArgumentError } from 'commander'
 import { memoryQuotaSetting, parseQuota, quotaSyntax } from '../../model/memory-quota.ts'
 import type { WireApp } from '../../wire/objects.ts'
-import type { WireQuotaUse } from '../../wire/status.ts'
+import type { WireQuotaUse } from '../../wire/operations/status.ts'
 import type { FndClient } from '../client.ts'
 
 export interface AppWithUse extends WireApp {

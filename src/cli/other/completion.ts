@@ -1,6 +1,6 @@
 import { Argument } from 'commander'
 import { CliError } from '../../base/cli-error.ts'
-import { selectServer } from '../../config/contexts.ts'
+import { selectServer } from '../../config/client/contexts.ts'
 import { FndClient } from '../client.ts'
 import { listNodes } from '../cluster/nodes.ts'
 import { findApp, listApps, listFns, listTriggers } from '../objects.ts'

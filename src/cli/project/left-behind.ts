@@ -8,8 +8,8 @@ import { layoutSetting } from '../../model/volumes/volume-settings.ts'
 import type { WireFn } from '../../wire/objects.ts'
 import type { FndClient } from '../client.ts'
 import { anonymousVolumeName } from '../compose/mounts/volume-names.ts'
+import { hasCode } from '../connection/server-errors.ts'
 import { isDatabase, listSecrets, volumePathsOf } from '../objects.ts'
-import { hasCode } from '../server-errors.ts'
 import type { ProjectFn } from './load.ts'
 
 export interface LeftBehind {

@@ -2,7 +2,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import type { WireApp, WireFn } from '../../wire/objects.ts'
 import { changeAndFollow } from '../changes.ts'
-import { isInteractive, requireWord } from '../confirm.ts'
+import { isInteractive, requireWord } from '../consent/confirm.ts'
 import type { DeployOptions } from '../deploy/types.ts'
 import type { Session } from '../session.ts'
 import type { Project } from './load.ts'

@@ -1,4 +1,4 @@
-import type { WireCertificate } from '../../wire/cluster.ts'
+import type { WireCertificate } from '../../wire/operations/cluster.ts'
 import { formatTable } from '../output/table.ts'
 import type { CliCommand } from '../session.ts'
 

@@ -1,5 +1,5 @@
 import { CliError } from '../../base/cli-error.ts'
-import { localContext } from '../../config/contexts.ts'
+import { localContext } from '../../config/client/contexts.ts'
 import type { Check } from '../../health/checks.ts'
 import { printable } from '../output/terminal-text.ts'
 import { type CliCommand, Session } from '../session.ts'

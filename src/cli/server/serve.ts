@@ -11,8 +11,8 @@ import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../systemd/systemd.ts'
 import { joinValues } from '../flags/options.ts'
+import { unknownCommand } from '../help/unknown-command.ts'
 import type { CliCommand, Host } from '../session.ts'
-import { unknownCommand } from '../unknown-command.ts'
 import { makeReload, makeReread, type Reread } from './reload.ts'
 
 /** Each description names its environment variable, which `fnd service install` reads from it. */

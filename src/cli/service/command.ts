@@ -1,6 +1,6 @@
 import { Option } from 'commander'
 import { servicePaths } from '../../config/service.ts'
-import { yesOption } from '../confirm.ts'
+import { yesOption } from '../consent/confirm.ts'
 import { wholeSeconds } from '../flags/options.ts'
 import type { CliCommand } from '../session.ts'
 

@@ -1,7 +1,7 @@
 /** Names the databases outside a volume that end with the running service. */
 
-import { localContext } from '../../config/contexts.ts'
-import { listDiscards } from '../discards.ts'
+import { localContext } from '../../config/client/contexts.ts'
+import { listDiscards } from '../consent/discards.ts'
 import { Session } from '../session.ts'
 import { serviceState } from './systemctl.ts'
 

@@ -1,10 +1,10 @@
 /** For the commands that take "fnd is stopped" to mean that nothing of it runs. */
 import { existsSync } from 'node:fs'
 import { StartError } from '../../base/errors.ts'
+import { homeFrom } from '../../config/client/user-dirs.ts'
 import { readDocker } from '../../config/docker.ts'
 import { type Env, Reader } from '../../config/reader.ts'
 import { dataDirOf, parseSettings, servicePaths } from '../../config/service.ts'
-import { homeFrom } from '../../config/user-dirs.ts'
 import { nodeLabel } from '../../exec/docker/container/container-spec.ts'
 import { Engine } from '../../exec/docker/daemon/engine.ts'
 import { isOperational } from '../../exec/docker/daemon/failures.ts'

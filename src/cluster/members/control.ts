@@ -4,7 +4,7 @@ import * as is from '../../base/shape.ts'
 import type { NodeState } from '../../model/objects.ts'
 import type { Warning } from '../../model/warnings/health.ts'
 import type { NodeId } from '../../raft/core/types.ts'
-import type { Audit } from '../../store/state/kinds/audit.ts'
+import type { Audit } from '../../store/state/kinds/access/audit.ts'
 import { openEnum } from '../link/formats.ts'
 
 /** `none`: not in the configuration, yet or any more. */

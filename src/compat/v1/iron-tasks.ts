@@ -5,7 +5,7 @@
  */
 import { isUtf8 } from 'node:buffer'
 import { timeText } from '../../api/objects/json.ts'
-import { idForm } from '../../base/ids.ts'
+import { idForm } from '../../base/ids/ids.ts'
 import type { ReadBarrier } from '../../cluster/read-consistency.ts'
 import { ironPayload, readCall } from '../../exec/docker/stdio/format-call.ts'
 import { callEnv } from '../../exec/docker/stdio/format-env.ts'

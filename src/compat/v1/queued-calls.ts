@@ -5,7 +5,7 @@
 
 import { recordOf } from '../../api/queue/records.ts'
 import { FndError } from '../../base/errors.ts'
-import { idForm } from '../../base/ids.ts'
+import { idForm } from '../../base/ids/ids.ts'
 import type { QueuedCalls } from '../../queue/calls.ts'
 import type { QueueReads } from '../../store/queue/reads.ts'
 import type { Reads } from '../../store/state/state.ts'

@@ -2,7 +2,7 @@
  * Joins the audit records of one deploy into one row. A deploy is several requests that share no
  * id, so they are matched by their caller, target, order and time. Pure.
  */
-import type { WireAuditRecord } from '../../wire/access.ts'
+import type { WireAuditRecord } from '../../wire/operations/access.ts'
 
 export interface AuditRow {
   /** The newest record, which describes the row. */

@@ -2,8 +2,8 @@
 
 import { isTrouble, serviceName, worstFirst } from '../../model/services/state.ts'
 import type { WireRankedFn } from '../../wire/history.ts'
+import type { WireStatus } from '../../wire/operations/status.ts'
 import type { WireService } from '../../wire/services.ts'
-import type { WireStatus } from '../../wire/status.ts'
 import { counted } from './format.ts'
 
 type Warning = WireStatus['cluster']['warnings'][number]

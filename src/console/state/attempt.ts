@@ -6,8 +6,8 @@ import { signal } from '@preact/signals'
 import { CliError } from '../../base/cli-error.ts'
 import { appIdOf, prepareAppCheck } from '../../cli/checks/app-check.ts'
 import type { Follower } from '../../cli/checks/follower.ts'
-import { followRollouts, readChange } from '../../cli/rollouts.ts'
-import { checkServices, type Expectation } from '../../cli/service-states.ts'
+import { followRollouts, readChange } from '../../cli/outcome/rollouts.ts'
+import { checkServices, type Expectation } from '../../cli/outcome/service-states.ts'
 import {
   confirmRestartsPreference,
   type Notice,

@@ -1,6 +1,6 @@
 /** Signing in and out. The token is kept for this tab, and handed to other tabs that ask. */
 import { effect, signal } from '@preact/signals'
-import type { WireIdentity } from '../../wire/access.ts'
+import type { WireIdentity } from '../../wire/operations/access.ts'
 import { api, errorOf, rejection, request, token } from './api.ts'
 import { readLocation } from './location.ts'
 import { showToast, toasts } from './toasts.ts'

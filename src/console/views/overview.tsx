@@ -1,6 +1,6 @@
 import { isTrouble } from '../../model/services/state.ts'
 import type { WireRankedFn, WireTop } from '../../wire/history.ts'
-import type { WireStatus } from '../../wire/status.ts'
+import type { WireStatus } from '../../wire/operations/status.ts'
 import { commands } from '../lib/commands.ts'
 import { count, counted, countedFns, duration, percent, sentence } from '../lib/format.ts'
 import {

@@ -1,6 +1,6 @@
 /** Says where that which serves differs from that which is stored. */
 import type { VNode } from 'preact'
-import { progressOf } from '../../cli/rollouts.ts'
+import { progressOf } from '../../cli/outcome/rollouts.ts'
 import type { RolloutStatus } from '../../wire/versions.ts'
 import { sentence } from '../lib/format.ts'
 import { href } from '../lib/route.ts'

@@ -1,6 +1,6 @@
 /** The warnings of `fnd status`, each with its remedy. */
 import type { VNode } from 'preact'
-import type { WireCluster } from '../../wire/status.ts'
+import type { WireCluster } from '../../wire/operations/status.ts'
 import { sentence } from '../lib/format.ts'
 import { Badge } from '../ui/basics.tsx'
 

@@ -2,7 +2,7 @@
 
 import { assert, FndError } from '../../base/errors.ts'
 import { asFndError, contain, reportFault, type Unit } from '../../base/faults.ts'
-import type { IdSource } from '../../base/ids.ts'
+import type { IdSource } from '../../base/ids/ids.ts'
 import type { ExchangeLimits } from '../../http/client/exchange.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
 import { exitText, type FnSpec, hasFailed, type Instance, type UnansweredCheck } from '../driver.ts'

@@ -32,20 +32,25 @@ import type { CommandOptions } from '../service/running.ts'
 import type { ServiceProcess } from '../service/service-process.ts'
 import type { HostProcess, Services } from '../service/services.ts'
 import type { Cgroup } from './cgroups/cgroup.ts'
-import { type Env, programEnv, runtimeHeadBytes, startEnvOf } from './environment.ts'
 import { isolationOf } from './isolation.ts'
 import { bunHeapEnv } from './languages/heaps.ts'
-import { watchMemory } from './memory-watch.ts'
+import { watchMemory } from './limits/memory-watch.ts'
+import { pidsLimitOn } from './limits/pids-limit.ts'
 import { type NodeLaunch, NodeLauncher, probeInSandbox } from './on-node.ts'
 import { type HostOptions, type OpenedHost, openHost } from './open-host.ts'
-import { pidsLimitOn } from './pids-limit.ts'
 import { mainThread } from './proc.ts'
-import { fitsSpare, openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
-import { programSpecOf } from './program-spec.ts'
 import { waitUntilReady } from './ready.ts'
-import { type ModuleBundle, RuntimeSpecs } from './runtime-specs.ts'
 import { readIfRunning, SandboxedProcess } from './sandboxed-process.ts'
 import { Spares } from './spare.ts'
+import { type Env, programEnv, runtimeHeadBytes, startEnvOf } from './specs/environment.ts'
+import {
+  fitsSpare,
+  openFilesMaxOn,
+  type ProcessHost,
+  type ProcessSpec,
+} from './specs/process-spec.ts'
+import { programSpecOf } from './specs/program-spec.ts'
+import { type ModuleBundle, RuntimeSpecs } from './specs/runtime-specs.ts'
 import { checkEnv, startFailure } from './start-errors.ts'
 
 /** What the driver needs to know of a bundle. */

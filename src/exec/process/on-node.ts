@@ -8,12 +8,12 @@ import type { Manifest } from '../../model/manifests/manifest.ts'
 import { nodeFileNames } from '../../runtime/on-node/file-names.ts'
 import type { FnSpec } from '../driver.ts'
 import type { HostNode } from '../host/host-node.ts'
-import { baseEnv, type Env, headSizeFlag, programEnv, startEnvOf } from './environment.ts'
 import { withHeapSizes } from './languages/heaps.ts'
-import type { ProcessSpec } from './process-spec.ts'
 import { writeNodeFiles } from './run-files.ts'
 import { type Sandbox, sandboxNodeDir } from './sandbox.ts'
 import type { SandboxedProcess } from './sandboxed-process.ts'
+import { baseEnv, type Env, headSizeFlag, programEnv, startEnvOf } from './specs/environment.ts'
+import type { ProcessSpec } from './specs/process-spec.ts'
 
 /** Where an instance finds the host's Node. */
 export interface VisibleNode {

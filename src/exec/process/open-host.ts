@@ -18,9 +18,9 @@ import type { Refusal } from './namespaces/requirements.ts'
 import type { SandboxOptions } from './namespaces/root.ts'
 import { SharedPaths } from './namespaces/shared-paths.ts'
 import { killAll, pidsWithEnv, pidsWithUid, seesLinkedFile } from './proc.ts'
-import type { ProcessHost } from './process-spec.ts'
 import { writeRunFiles, writeRuntimeCommands } from './run-files.ts'
 import { type OpenedSandbox, openSandbox, plainSandbox } from './sandbox.ts'
+import type { ProcessHost } from './specs/process-spec.ts'
 import { ownBlock, readIdMaps, UidRange } from './uids.ts'
 
 export interface HostOptions {

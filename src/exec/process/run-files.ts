@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import { fixesPreloadName, preloadName, runtimeName } from '../../runtime/fixes/names.ts'
 import { fixesPreloadSource, preloadSource } from '../../runtime/fixes/source.ts'
 import { runtimeSource } from '../../runtime/source.ts'
-import { runtimeScript } from './environment.ts'
 import { initFile } from './init.ts'
 import { phpSettings } from './languages/php.ts'
 import { rubySource } from './languages/unbuffered.ts'
 import type { SandboxOptions } from './namespaces/root.ts'
+import { runtimeScript } from './specs/environment.ts'
 
 export async function writeRunFiles(runDir: string): Promise<SandboxOptions> {
   makeDir(runDir, 0o711)

@@ -23,8 +23,8 @@ import type { Child } from './child.ts'
 import { freezeProcesses, processFinder } from './freeze.ts'
 import type { Identity } from './identity.ts'
 import { killAndWait } from './kill.ts'
-import { LimitWatch } from './limit-watch.ts'
-import { pidsLimitOn } from './pids-limit.ts'
+import { LimitWatch } from './limits/limit-watch.ts'
+import { pidsLimitOn } from './limits/pids-limit.ts'
 import {
   catchesTermination,
   descriptorTarget,
@@ -40,10 +40,15 @@ import {
   sessionBytes,
   sessionPids,
 } from './proc.ts'
-import { type Owner, openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
 import type { BindWatch } from './sockets/binds.ts'
 import type { ProcessSockets } from './sockets/process-sockets.ts'
 import { spawnProcess } from './spawn.ts'
+import {
+  type Owner,
+  openFilesMaxOn,
+  type ProcessHost,
+  type ProcessSpec,
+} from './specs/process-spec.ts'
 
 /** How long draining a dead process's output may delay its release. */
 const drainMsMax = 5000

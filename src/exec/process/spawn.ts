@@ -7,12 +7,12 @@ import { Tickets, ticketsBytes } from '../../runtime/tickets.ts'
 import type { NetworkedProcess } from '../network.ts'
 import { Child } from './child.ts'
 import type { Identity } from './identity.ts'
-import { pidsLimitOn, uidProcessesMaxOn } from './pids-limit.ts'
+import { pidsLimitOn, uidProcessesMaxOn } from './limits/pids-limit.ts'
 import { killAll } from './proc.ts'
-import { openFilesMaxOn, type ProcessHost, type ProcessSpec } from './process-spec.ts'
 import type { ChildLimits } from './sandbox.ts'
 import { ProcessSockets } from './sockets/process-sockets.ts'
 import { openChannel, receiveWatch } from './sockets/socket-calls.ts'
+import { openFilesMaxOn, type ProcessHost, type ProcessSpec } from './specs/process-spec.ts'
 
 /** What the host has set aside for one process. */
 export interface SpawnResources {

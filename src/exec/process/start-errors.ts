@@ -1,7 +1,7 @@
 /** The errors of a process that cannot be started. */
 import { FndError } from '../../base/errors.ts'
 import { isSystemError } from '../../linux/errors.ts'
-import type { Env } from './environment.ts'
+import type { Env } from './specs/environment.ts'
 
 export function checkEnv(env: Env): void {
   const name = Object.entries(env).find(pair => pair.join('').includes('\0'))?.[0]

@@ -5,14 +5,14 @@ import { shellQuote } from '../../base/text.ts'
 import { preloadFlag, preloadName } from '../../runtime/fixes/names.ts'
 import { preloadSource } from '../../runtime/fixes/source.ts'
 import { cutDestroyedResponses, rethrowHandlerErrors } from '../../runtime/node-errors.ts'
+import { nodeHeapFlags } from '../process/languages/heaps.ts'
 import {
   baseEnv,
   type Env,
   keepPreloadLine,
   runtimeEnv,
   runtimeScript,
-} from '../process/environment.ts'
-import { nodeHeapFlags } from '../process/languages/heaps.ts'
+} from '../process/specs/environment.ts'
 import { packageManagerSource } from './package-manager/source.ts'
 import { serveExportsOnlyAsBun } from './preload.ts'
 import type { Workspace } from './workspace.ts'

@@ -2,7 +2,7 @@
 
 import type { Exit } from '../driver.ts'
 import type { Child, OutputReceiver } from '../process/child.ts'
-import type { Env } from '../process/environment.ts'
+import type { Env } from '../process/specs/environment.ts'
 import type { CommandInput, Stdio, WindowSize } from '../process/stdio.ts'
 import type { HeldFiles } from './held-files.ts'
 import type { WritableDir } from './written.ts'

@@ -18,7 +18,7 @@ import { functionSettings } from '../../model/settings/function-settings.ts'
 import { defaultsOf, readSettings } from '../../model/settings/setting.ts'
 import { type FnSettings, routeSettings } from '../../model/settings/settings.ts'
 import { volumeNameOf, volumeSettings } from '../../model/volumes/volume-settings.ts'
-import { identityOfSealed } from '../../store/state/kinds/sealed.ts'
+import { identityOfSealed } from '../../store/state/kinds/secrets/sealed.ts'
 import type { FnSpec, Format } from '../driver.ts'
 
 export interface SpecSettings extends FnSettings {

@@ -21,7 +21,7 @@ import {
 import type { TriggerRequest } from '../../http/trigger-request.ts'
 import { decodePath, pathOf, queryOf } from '../../http/url.ts'
 import { pathBytesMax } from '../../model/manifests/manifest.ts'
-import type { Version } from '../../store/state/kinds/versions.ts'
+import type { Version } from '../../store/state/kinds/versions/versions.ts'
 import { Cache } from './cache.ts'
 import { isServable, SiteFiles, type SiteRules } from './files.ts'
 import { type ObjectDeps, Objects } from './objects.ts'

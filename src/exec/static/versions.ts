@@ -1,7 +1,7 @@
 /** Decides which versions of a site may have pages that are still open in a browser. */
 
 import type { AssetKind } from '../../http/site/names.ts'
-import { currentOf, type Version } from '../../store/state/kinds/versions.ts'
+import { currentOf, type Version } from '../../store/state/kinds/versions/versions.ts'
 
 const dayMs = 86_400_000
 /** How long after a site's last change the assets of its earlier versions are served. */

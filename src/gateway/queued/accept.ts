@@ -1,7 +1,7 @@
 /** Turns a request into a queued call, and responds 202. */
 import { timingSafeEqual } from 'node:crypto'
 import { FndError } from '../../base/errors.ts'
-import { timeOfId } from '../../base/ids.ts'
+import { timeOfId } from '../../base/ids/ids.ts'
 import { bodyChunks, readText } from '../../http/read-body.ts'
 import { expectCollecting, type HttpRequest } from '../../http/server/request.ts'
 import { type RawResponse, toWebResponse } from '../../http/server/response.ts'

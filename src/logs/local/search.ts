@@ -3,7 +3,7 @@
  * bounded amount, and nothing is kept between pages, so a reader that stalls or leaves costs
  * nothing. Pure.
  */
-import { idForm, timeOfId } from '../../base/ids.ts'
+import { idForm, timeOfId } from '../../base/ids/ids.ts'
 import { BlockReader, blockOffsets } from './block.ts'
 import {
   type LogFilter,

@@ -2,7 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import { Serial } from '../../base/serial.ts'
-import { TaskThread } from '../../base/task-thread.ts'
+import { TaskThread } from '../../base/threads/task-thread.ts'
 import type { ScanRequest, ScanResponse } from './thread.ts'
 import { searchThreadUrl } from './thread-source.ts'
 

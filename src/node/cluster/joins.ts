@@ -12,7 +12,7 @@ import { joinTokenKeyOf } from '../../model/access.ts'
 import type { Node } from '../../model/objects.ts'
 import type { Store } from '../../store/replica.ts'
 import type { Outcome } from '../../store/state/applied.ts'
-import { joinTokensVersion } from '../../store/state/kinds/join-tokens.ts'
+import { joinTokensVersion } from '../../store/state/kinds/access/join-tokens.ts'
 
 export function makeJoins(deps: {
   readonly store: Store

@@ -11,7 +11,7 @@ import type { Handler } from '../../http/server/response.ts'
 import { syscall } from '../../linux/syscall.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { ReadyCheck } from '../../model/warnings/health.ts'
-import type { WireVirtualIp } from '../../wire/status.ts'
+import type { WireVirtualIp } from '../../wire/operations/status.ts'
 import type { ClusterNode } from './cluster.ts'
 
 export class VirtualIp implements Disposable {

@@ -25,7 +25,7 @@ import {
 import type { Scale } from '../../status/scale.ts'
 import type { Store } from '../../store/replica.ts'
 import type { FnRuntime } from '../../wire/functions.ts'
-import type { WireStatus } from '../../wire/status.ts'
+import type { WireStatus } from '../../wire/operations/status.ts'
 import type { BalancerNode } from '../balancer.ts'
 import type { ClusterNode } from '../cluster/cluster.ts'
 import type { ClusterQueries } from '../cluster/queries.ts'

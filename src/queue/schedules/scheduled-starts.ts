@@ -8,7 +8,7 @@ import { type Schedule, schedulePrefix, schedulesOf } from '../../model/schedule
 import { callsMax } from '../../store/queue/entry.ts'
 import type { QueueReads } from '../../store/queue/reads.ts'
 import { isFinished } from '../../store/queue/rows.ts'
-import type { Audit } from '../../store/state/kinds/audit.ts'
+import type { Audit } from '../../store/state/kinds/access/audit.ts'
 import type { QueuedCalls } from '../calls.ts'
 import { decodeHead, digest } from '../envelope.ts'
 import type { Accepted, Intake, Submission } from '../intake.ts'

@@ -1,5 +1,5 @@
 /** Starts and stops a thread that executes commands (thread.ts). */
-import { startThread } from '../../base/thread.ts'
+import { startThread } from '../../base/threads/thread.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { BatchName } from '../../store/redis/entry.ts'
 import type { OnFault } from '../types.ts'

@@ -3,7 +3,7 @@
 import { ignoreOperational } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
 import { hasBegun, type Rollout } from '../../model/deploys/rollout.ts'
-import type { RolloutDecision } from '../../store/state/kinds/rollouts.ts'
+import type { RolloutDecision } from '../../store/state/kinds/versions/rollouts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { StandbyReport } from '../standbys.ts'
 import { clearanceOf, isRunning, type Member, provenAfterMs } from './decide.ts'

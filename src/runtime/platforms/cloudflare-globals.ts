@@ -1,5 +1,5 @@
 /** The globals of Cloudflare Workers that both Bun and Node lack. */
-import { waitUntil } from '../stopping.ts'
+import { waitUntil } from '../stops/stopping.ts'
 import { extendCrypto } from './cloudflare-crypto.ts'
 import { defineLazily } from './lazy-property.ts'
 

@@ -3,7 +3,7 @@
  * packages take its presence for the whole runtime.
  */
 import { peerOf } from '../caller.ts'
-import { upgradeWebSocket } from '../websocket.ts'
+import { upgradeWebSocket } from '../forms/websocket.ts'
 
 type Handler = (request: Request, info: object) => unknown
 

@@ -1,5 +1,5 @@
 /** Platform-specific globals, installed only on demand: other code would misdetect its platform. */
-import { waitUntil } from '../stopping.ts'
+import { waitUntil } from '../stops/stopping.ts'
 import { installCloudflareGlobals } from './cloudflare-globals.ts'
 
 function lambda(): void {

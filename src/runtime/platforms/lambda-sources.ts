@@ -2,9 +2,9 @@
 import { builtins } from '#builtins'
 import { strictTextOf } from '../../base/text.ts'
 import type { Call } from '../call.ts'
-import { inputFrom } from '../input.ts'
+import { inputFrom } from '../forms/input.ts'
+import { readWholeBody } from '../forms/whole-body.ts'
 import { documentIn, payloadFrom, type QueuedCall } from '../queued.ts'
-import { readWholeBody } from '../whole-body.ts'
 
 type Env = Readonly<Record<string, string>>
 

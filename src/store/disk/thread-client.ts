@@ -1,8 +1,8 @@
 /** The event loop's client for the disk thread (thread.ts). */
 
 import { critical } from '../../base/faults.ts'
-import { TaskThread } from '../../base/task-thread.ts'
-import { isOutOfFiles } from '../../base/thread.ts'
+import { TaskThread } from '../../base/threads/task-thread.ts'
+import { isOutOfFiles } from '../../base/threads/thread.ts'
 import type { DiskRequest, DiskResponse } from './tasks.ts'
 import { diskThreadUrl } from './thread-source.ts'
 

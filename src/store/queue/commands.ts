@@ -3,7 +3,7 @@
  * commands are forwarded between nodes, and the JSON of each result goes into the queue's hash.
  */
 import type { Limits } from '../../config/queue.ts'
-import type { Audit } from '../state/kinds/audit.ts'
+import type { Audit } from '../state/kinds/access/audit.ts'
 
 /** A request or a response. Its head is opaque to the store. */
 export interface Content {

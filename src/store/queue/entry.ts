@@ -4,7 +4,7 @@
  */
 import { StartError } from '../../base/errors.ts'
 import type { Limits } from '../../config/queue.ts'
-import type { Audit } from '../state/kinds/audit.ts'
+import type { Audit } from '../state/kinds/access/audit.ts'
 import { ByteReader, ByteWriter } from './bytes.ts'
 import type { AttemptEnd, CancelledRun, Content, NewCall, QueueCommand } from './commands.ts'
 

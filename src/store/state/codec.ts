@@ -1,7 +1,7 @@
 import { FndError, StartError } from '../../base/errors.ts'
 import { commandVersionGiven } from '../../base/version.ts'
 import type { Command } from './commands.ts'
-import { auditVersion } from './kinds/audit.ts'
+import { auditVersion } from './kinds/access/audit.ts'
 import { ruleOf } from './kinds.ts'
 
 /**

@@ -7,8 +7,8 @@
 import * as is from '../../base/shape.ts'
 import { isDeployMark } from '../../model/deploys/mark.ts'
 import type { Command } from './commands.ts'
-import { isAudit } from './kinds/audit.ts'
-import { isRolloutStart } from './kinds/rollouts.ts'
+import { isAudit } from './kinds/access/audit.ts'
+import { isRolloutStart } from './kinds/versions/rollouts.ts'
 import { ruleOf } from './kinds.ts'
 
 export const batchMax = 5000

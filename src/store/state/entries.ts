@@ -8,7 +8,7 @@ import { commandName, rejected, retryOrReject } from '../rejection.ts'
 import type { Change, Outcome } from './applied.ts'
 import { apply } from './apply.ts'
 import { decodeCommand } from './codec.ts'
-import { AuditWriter } from './kinds/audit.ts'
+import { AuditWriter } from './kinds/access/audit.ts'
 import type { Tx } from './rows.ts'
 import { encodeConfState } from './schema.ts'
 

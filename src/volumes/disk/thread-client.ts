@@ -1,6 +1,6 @@
 /** The event loop's client for a thread that works on volumes. */
 import { FndError } from '../../base/errors.ts'
-import { TaskThread } from '../../base/task-thread.ts'
+import { TaskThread } from '../../base/threads/task-thread.ts'
 import { NoRoomError } from './pack-writer.ts'
 import type { VolumeTask, VolumeTaskResult, VolumeTasks } from './tasks.ts'
 import { volumeThreadUrl } from './thread-source.ts'

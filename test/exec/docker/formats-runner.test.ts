@@ -5,7 +5,7 @@
 import { afterEach, describe, expect, test } from 'bun:test'
 import { join } from 'node:path'
 import type { FndError } from '../../../src/base/errors.ts'
-import { IdSource } from '../../../src/base/ids.ts'
+import { IdSource } from '../../../src/base/ids/ids.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { Bridge } from '../../../src/exec/docker/stdio/bridge.ts'
 import type { OneShot } from '../../../src/exec/docker/stdio/protocol.ts'

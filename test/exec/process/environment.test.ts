@@ -1,5 +1,5 @@
 import { expect, test } from 'bun:test'
-import { startEnvOf } from '../../../src/exec/process/environment.ts'
+import { startEnvOf } from '../../../src/exec/process/specs/environment.ts'
 
 test('a spare runtime is used unless the code or a variable needs a fresh start', () => {
   expect(startEnvOf({}, { A: 'a', NODE_ENV: 'test' })).toBeUndefined()

@@ -5,7 +5,7 @@ import {
   type PidsFacts,
   pidsLimitOn,
   uidProcessesMaxOn,
-} from '../../../src/exec/process/pids-limit.ts'
+} from '../../../src/exec/process/limits/pids-limit.ts'
 
 function execOf(env: Record<string, string>) {
   const read = readConfig({}, env)

@@ -1,6 +1,6 @@
 /** The warning of a service that nears its `--disk`. As root, the kernel enforces that limit. */
 import { expect, test } from 'bun:test'
-import type { WireStatus } from '../../../src/wire/status.ts'
+import type { WireStatus } from '../../../src/wire/operations/status.ts'
 import { sharedFnd } from '../../e2e/fnd.ts'
 import { until } from '../../until.ts'
 import { deployService } from './setup.ts'

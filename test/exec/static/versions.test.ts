@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
 import { publishedBundles } from '../../../src/exec/static/versions.ts'
-import type { Version } from '../../../src/store/state/kinds/versions.ts'
+import type { Version } from '../../../src/store/state/kinds/versions/versions.ts'
 
 const versions = Object.entries<Partial<Version>>({
   earlier: { wasPublic: true },

@@ -1,8 +1,8 @@
 /** A handler has the same form on Node, however its author has laid it out. */
 import { afterEach, expect, test } from 'bun:test'
-import { isAppFetch, isBoundToApp } from '../../../src/runtime/app.ts'
 import { builtins } from '../../../src/runtime/builtins.ts'
-import { isRequestListener } from '../../../src/runtime/node.ts'
+import { isAppFetch, isBoundToApp } from '../../../src/runtime/forms/app.ts'
+import { isRequestListener } from '../../../src/runtime/forms/node.ts'
 import { normalised } from '../../../src/runtime/on-node/function-text.ts'
 import { takesEvent } from '../../../src/runtime/platforms/lambda.ts'
 import { takesSqs } from '../../../src/runtime/platforms/lambda-sources.ts'

@@ -11,7 +11,7 @@ import {
   identityOfSealed,
   type SealedValue,
   sealedTables,
-} from '../../../src/store/state/kinds/sealed.ts'
+} from '../../../src/store/state/kinds/secrets/sealed.ts'
 import { queriesOf } from '../../../src/store/state/kinds.ts'
 import { imagesSql, referencedBundles } from '../../../src/store/state/references.ts'
 import type { Cluster } from '../cluster.ts'

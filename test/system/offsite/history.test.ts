@@ -1,6 +1,6 @@
 /** Which points are kept and chosen while a volume is broken. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import type { WireOffsite } from '../../../src/wire/offsite.ts'
+import type { WireOffsite } from '../../../src/wire/operations/offsite.ts'
 import { sharedFnd } from '../../e2e/fnd.ts'
 import { shared } from '../../shared.ts'
 import { runSteps, storyMs } from '../story.ts'

@@ -5,7 +5,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { bucketFrom } from '../../../src/config/bucket.ts'
+import { bucketFrom } from '../../../src/config/client/bucket.ts'
 import { S3Bucket } from '../../../src/offsite/bucket/s3.ts'
 import { freePort } from '../../launcher.ts'
 import { until } from '../../until.ts'

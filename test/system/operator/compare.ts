@@ -1,5 +1,5 @@
 /** Compares what the operator has seen with one outcome of the model. */
-import type { WireStatus } from '../../../src/wire/status.ts'
+import type { WireStatus } from '../../../src/wire/operations/status.ts'
 import type { Deploy } from './actions.ts'
 import type { Start } from './gate.ts'
 import {

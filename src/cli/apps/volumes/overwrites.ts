@@ -4,7 +4,7 @@ import { lstatSync, readlinkSync } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { countOf } from '../../../base/format.ts'
 import { findReplaced } from '../../../volumes/disk/merge.ts'
-import { requireConsent } from '../../confirm.ts'
+import { requireConsent } from '../../consent/confirm.ts'
 import { printable } from '../../output/terminal-text.ts'
 import type { Session } from '../../session.ts'
 

@@ -3,7 +3,7 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { stoppedSetting } from '../../../model/services/stopped.ts'
-import { confirmLoss } from '../../confirm.ts'
+import { confirmLoss } from '../../consent/confirm.ts'
 import { findExisting } from '../../objects.ts'
 import type { Session } from '../../session.ts'
 import { requireShared } from './find.ts'

@@ -7,8 +7,8 @@ import { usersOf } from '../../../volumes/messages/sharing-texts.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import { prepareAppCheckByName } from '../../checks/app-check.ts'
 import { requireFn } from '../../objects.ts'
+import { showStartsDuring } from '../../outcome/waiting-starts.ts'
 import type { Session } from '../../session.ts'
-import { showStartsDuring } from '../../waiting-starts.ts'
 
 /** Returns their ids, in the order in which they stop. */
 export async function findRunningUsers({ client }: Session, volume: WireVolume): Promise<string[]> {

@@ -2,7 +2,7 @@
 
 import { CliError } from '../../../base/cli-error.ts'
 import type { FndClient } from '../../client.ts'
-import { isInteractive, requireWord } from '../../confirm.ts'
+import { isInteractive, requireWord } from '../../consent/confirm.ts'
 import type { DeployOptions } from '../../deploy/types.ts'
 import { findApp, listTriggers } from '../../objects.ts'
 import { printable } from '../../output/terminal-text.ts'

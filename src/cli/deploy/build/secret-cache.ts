@@ -7,7 +7,7 @@ import { createHmac, randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, posix, resolve } from 'node:path'
 import { lenientTextOf } from '../../../base/text.ts'
-import { userDir } from '../../../config/user-dirs.ts'
+import { userDir } from '../../../config/client/user-dirs.ts'
 import type { Variables } from '../../project/variables.ts'
 import type { BuildSecret, ImageBuild } from './inputs.ts'
 

@@ -7,11 +7,11 @@ import { stoppedSetting } from '../../../model/services/stopped.ts'
 import type { WireApp, WireFn } from '../../../wire/objects.ts'
 import { prepareAppCheck } from '../../checks/app-check.ts'
 import type { FndClient } from '../../client.ts'
-import { yesOption } from '../../confirm.ts'
+import { yesOption } from '../../consent/confirm.ts'
 import { explainGroup, listFns, requireApp, requireFn } from '../../objects.ts'
 import { startInOrder, stopInOrder } from '../../ordered-switch.ts'
+import { showStartsDuring } from '../../outcome/waiting-starts.ts'
 import type { CliCommand, Session } from '../../session.ts'
-import { showStartsDuring } from '../../waiting-starts.ts'
 
 const targetHelp = 'a whole app, or one service or function as app/name'
 

@@ -1,7 +1,7 @@
 /** Sends a project. The server tries its code, stores it, and checks the real starts. */
 
 import { sendChange, unansweredText } from '../../changes.ts'
-import { withRolloutFailure } from '../../rollouts.ts'
+import { withRolloutFailure } from '../../outcome/rollouts.ts'
 import type { Session } from '../../session.ts'
 import { skipsTrialStart } from '../plan/stateful.ts'
 import type { Committed, DeployRequest } from '../types.ts'

@@ -1,6 +1,6 @@
 /** Warns when an `https` address that a deploy printed has no certificate. */
 import { CliError } from '../../../base/cli-error.ts'
-import type { WireMissingCertificate } from '../../../wire/cluster.ts'
+import type { WireMissingCertificate } from '../../../wire/operations/cluster.ts'
 import type { FndClient } from '../../client.ts'
 import type { Session } from '../../session.ts'
 import type { Deployed } from '../types.ts'

@@ -8,8 +8,8 @@ import type { FileList, SyncEvent } from '../../../model/named-volumes/sync-repo
 import { isWithin } from '../../../model/volumes/volume-settings.ts'
 import type { WireVolume } from '../../../wire/volumes.ts'
 import { findApp, listFns } from '../../objects.ts'
+import { listServices } from '../../outcome/service-states.ts'
 import { printable } from '../../output/terminal-text.ts'
-import { listServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 
 const oldStartMsMax = 10_000

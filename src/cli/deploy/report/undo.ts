@@ -4,8 +4,8 @@ import type { WireApp } from '../../../wire/objects.ts'
 import type { WireDeployRecord } from '../../../wire/versions.ts'
 import type { FndClient } from '../../client.ts'
 import { findApp } from '../../objects.ts'
+import { judge, listServices } from '../../outcome/service-states.ts'
 import { printable } from '../../output/terminal-text.ts'
-import { judge, listServices } from '../../service-states.ts'
 import type { Session } from '../../session.ts'
 
 /**

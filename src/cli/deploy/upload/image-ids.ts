@@ -6,7 +6,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { tryParseJson } from '../../../base/parse/json-text.ts'
-import { userDir } from '../../../config/user-dirs.ts'
+import { userDir } from '../../../config/client/user-dirs.ts'
 import type { Variables } from '../../project/variables.ts'
 
 const entriesMax = 200

@@ -6,7 +6,7 @@ import {
   readContexts,
   requireContext,
   writeContexts,
-} from '../../../config/contexts.ts'
+} from '../../../config/client/contexts.ts'
 import { printTable } from '../../output/table.ts'
 import type { CliCommand, Session } from '../../session.ts'
 import type { LoginOptions } from './login.ts'

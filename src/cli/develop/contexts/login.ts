@@ -10,12 +10,12 @@ import {
   localContext,
   readContexts,
   writeContexts,
-} from '../../../config/contexts.ts'
+} from '../../../config/client/contexts.ts'
 import { readSecret } from '../../apps/secrets.ts'
 import { FndClient } from '../../client.ts'
+import { isExposed, plainHttpError } from '../../connection/token-fetch.ts'
 import { readTextFile } from '../../env-file.ts'
 import type { Session } from '../../session.ts'
-import { isExposed, plainHttpError } from '../../token-fetch.ts'
 
 export interface LoginOptions {
   readonly name?: string

@@ -2,7 +2,7 @@
 
 import { CliError } from '../../../base/cli-error.ts'
 import { FndError } from '../../../base/errors.ts'
-import { idForm } from '../../../base/ids.ts'
+import { idForm } from '../../../base/ids/ids.ts'
 import { methodsOverlap, methodsSetting } from '../../../model/routing/methods.ts'
 import {
   appFieldsOf,

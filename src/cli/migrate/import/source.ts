@@ -3,8 +3,8 @@
 import { CliError } from '../../../base/cli-error.ts'
 import { parseExact } from '../../../base/parse/json-text.ts'
 import * as is from '../../../base/shape.ts'
-import { messageOf } from '../../server-errors.ts'
-import { fetchWithToken, type Transport } from '../../token-fetch.ts'
+import { messageOf } from '../../connection/server-errors.ts'
+import { fetchWithToken, type Transport } from '../../connection/token-fetch.ts'
 
 export interface Source extends Transport {
   readonly url: string

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals'
 import { namesOfCreated } from '../../../model/created-tokens.ts'
-import type { WireAccessToken } from '../../../wire/access.ts'
+import type { WireAccessToken } from '../../../wire/operations/access.ts'
 import { commands } from '../../lib/commands.ts'
 import { href } from '../../lib/route.ts'
 import { api } from '../../state/api.ts'

@@ -1,7 +1,7 @@
 import type { WireTop } from '../../../wire/history.ts'
 import type { WireApp } from '../../../wire/objects.ts'
+import type { WireQuotaUse } from '../../../wire/operations/status.ts'
 import type { WireService } from '../../../wire/services.ts'
-import type { WireQuotaUse } from '../../../wire/status.ts'
 import { commands } from '../../lib/commands.ts'
 import { count, none, percent } from '../../lib/format.ts'
 import { quotaOf } from '../../lib/limits.ts'

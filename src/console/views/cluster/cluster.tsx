@@ -1,6 +1,6 @@
 import type { ItemOf } from '../../../wire/client.ts'
-import type { WireCertificate } from '../../../wire/cluster.ts'
-import type { WireUsage } from '../../../wire/status.ts'
+import type { WireCertificate } from '../../../wire/operations/cluster.ts'
+import type { WireUsage } from '../../../wire/operations/status.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, count, counted, none } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals'
-import type { WireNode } from '../../../wire/cluster.ts'
-import type { NodeLoad } from '../../../wire/status.ts'
+import type { WireNode } from '../../../wire/operations/cluster.ts'
+import type { NodeLoad } from '../../../wire/operations/status.ts'
 import { commands } from '../../lib/commands.ts'
 import { bytes, capitalised, count, counted, localTime, none } from '../../lib/format.ts'
 import type { Attempt } from '../../state/attempt.ts'

@@ -1,5 +1,5 @@
 import { remarksOf } from '../../../offsite/remarks.ts'
-import type { WireOffsite } from '../../../wire/offsite.ts'
+import type { WireOffsite } from '../../../wire/operations/offsite.ts'
 import { bytes, sentence } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'
 import { useQuery } from '../../state/query.ts'

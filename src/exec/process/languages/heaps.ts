@@ -2,7 +2,7 @@
  * Sizes the heaps of Node, Bun and Java for an instance's memory limit. The runtimes would
  * otherwise size them for the host's memory, and be killed before they collect garbage. Pure.
  */
-import type { Env } from '../environment.ts'
+import type { Env } from '../specs/environment.ts'
 
 /** Functions of similar memory can use the same spare runtime. */
 export function spareSizeMb(memoryMb = 0): number {

@@ -1,7 +1,7 @@
 /** Gives PHP the settings and extensions that it has on the host. */
 import { existsSync, readdirSync } from 'node:fs'
 import { ignoreCodes } from '../../../base/errors.ts'
-import type { Env } from '../environment.ts'
+import type { Env } from '../specs/environment.ts'
 
 /** A distribution's php.ini leaves `$_ENV` empty, where apps look for their config. */
 export const phpSettings = 'variables_order = "EGPCS"\n'

@@ -16,7 +16,7 @@ import {
 import { readOrEmpty } from '../../../linux/own-cgroups.ts'
 import { syscall } from '../../../linux/syscall.ts'
 import type { BoundSocket, NetworkedProcess } from '../../network.ts'
-import type { ProcessSpec } from '../process-spec.ts'
+import type { ProcessSpec } from '../specs/process-spec.ts'
 import { BindWatch } from './binds.ts'
 import { receivingSockets } from './listeners.ts'
 import { hostOf, isNetworkName } from './names.ts'

@@ -20,7 +20,7 @@ import { releasesSince } from '../../../model/releases/release.ts'
 import { type Command, stepsIn } from '../commands.ts'
 import { findApp } from '../kinds/apps.ts'
 import { findFn } from '../kinds/fns.ts'
-import { versionsOf } from '../kinds/versions.ts'
+import { versionsOf } from '../kinds/versions/versions.ts'
 import {
   deployKeyOf,
   findWantedFiles,

@@ -7,7 +7,7 @@ import type { App, Fn } from '../../../model/objects.ts'
 import { type Command, stepsIn } from '../commands.ts'
 import { findApp } from '../kinds/apps.ts'
 import { findFn } from '../kinds/fns.ts'
-import { currentOf, versionsOf } from '../kinds/versions.ts'
+import { currentOf, versionsOf } from '../kinds/versions/versions.ts'
 import { clusterVersionOf, type Tx } from '../rows.ts'
 
 const since = 13

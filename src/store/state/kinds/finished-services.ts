@@ -9,8 +9,14 @@ import type { Applied } from '../applied.ts'
 import { conflict, done, rule } from '../kind.ts'
 import { clusterVersionOf, type Tx } from '../rows.ts'
 import { findFn, patchedFn, putFn } from './fns.ts'
-import { countRestart, findRollout, finishesSince, removeRollout, restartsOf } from './rollouts.ts'
-import { markTried } from './untried-versions.ts'
+import {
+  countRestart,
+  findRollout,
+  finishesSince,
+  removeRollout,
+  restartsOf,
+} from './versions/rollouts.ts'
+import { markTried } from './versions/untried-versions.ts'
 
 const finishShape = {
   fnId: is.text,

@@ -4,8 +4,8 @@
  */
 import { type Command, stepsIn } from '../commands.ts'
 import { type Tx, text } from '../rows.ts'
-import type { Audit, AuditWriter } from './audit.ts'
-import { newestVersion } from './authors.ts'
+import type { Audit, AuditWriter } from './access/audit.ts'
+import { newestVersion } from './versions/authors.ts'
 
 /** Call it before the change. The function that it returns adds the records after the change. */
 export function prepareFnRecords(

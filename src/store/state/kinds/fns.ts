@@ -17,7 +17,7 @@ import {
 import { type Page, pageOf, type Rows, sortedMap, type Tx } from '../rows.ts'
 import { findApp } from './apps.ts'
 import { recordDeletedFn } from './deleted-fns.ts'
-import { contradictsPendingFn, deletePendingFn } from './pending-fns.ts'
+import { contradictsPendingFn, deletePendingFn } from './secrets/pending-fns.ts'
 
 export type FnCommand = CommandOf<typeof rules>
 

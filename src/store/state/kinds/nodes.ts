@@ -11,7 +11,7 @@ import type { DamagePolicies } from '../damage-policy.ts'
 import { conflict, done, rule } from '../kind.ts'
 import { raiseClusterVersion } from '../migrate.ts'
 import { clusterVersionOf, type Rows, type Tx } from '../rows.ts'
-import { countUse, isAdmission, isRevoked } from './join-tokens.ts'
+import { countUse, isAdmission, isRevoked } from './access/join-tokens.ts'
 
 const announced = {
   name: is.text,

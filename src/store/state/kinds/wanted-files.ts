@@ -18,8 +18,8 @@ import { type CommandOf, conflict, done, rule } from '../kind.ts'
 import { type Rows, type Tx, text } from '../rows.ts'
 import { findApp } from './apps.ts'
 import { findFn } from './fns.ts'
-import { findRollout } from './rollouts.ts'
-import { versionsOf } from './versions.ts'
+import { findRollout } from './versions/rollouts.ts'
+import { versionsOf } from './versions/versions.ts'
 
 /** `deploy_id` is `''` for the present files, and otherwise names the deploy that replaced them. */
 const tables = `

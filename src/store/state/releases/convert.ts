@@ -20,7 +20,7 @@ import {
   recordsOf,
 } from '../deploys/records.ts'
 import { findFn } from '../kinds/fns.ts'
-import { asVersion, versionsOf } from '../kinds/versions.ts'
+import { asVersion, versionsOf } from '../kinds/versions/versions.ts'
 import { deployKeyOf, findWantedFiles } from '../kinds/wanted-files.ts'
 import { number, type Rows, sortedMap, type Tx, text } from '../rows.ts'
 import { Draft, presentContentOf, presentFnOf } from './objects.ts'

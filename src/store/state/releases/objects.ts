@@ -14,8 +14,8 @@ import {
 } from '../../../model/releases/release.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
 import { fnFrom } from '../kinds/fns.ts'
-import { currentNumberOf } from '../kinds/rollouts.ts'
 import { triggerFrom } from '../kinds/triggers.ts'
+import { currentNumberOf } from '../kinds/versions/rollouts.ts'
 import { findWantedFiles } from '../kinds/wanted-files.ts'
 import { number, type Row, type Rows, type Tx, text } from '../rows.ts'
 

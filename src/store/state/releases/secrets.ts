@@ -5,7 +5,7 @@
 
 import { versionSecretsOf } from '../deploys/version-secrets.ts'
 import { findFn } from '../kinds/fns.ts'
-import type { PendingSecretsCommand, SecretsCommand } from '../kinds/secrets.ts'
+import type { PendingSecretsCommand, SecretsCommand } from '../kinds/secrets/secrets.ts'
 import { number, type Rows, type Tx, text } from '../rows.ts'
 
 /** `secret_changes` has the newest release at each change by hand. `fn_name` may be `''`. */

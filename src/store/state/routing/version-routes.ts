@@ -6,7 +6,7 @@
 import { hasPrivatePorts } from '../../../model/network/private-ports.ts'
 import type { Fn } from '../../../model/objects.ts'
 import { hasVolume } from '../../../model/volumes/volume-settings.ts'
-import { asVersion, contentOf, type Version } from '../kinds/versions.ts'
+import { asVersion, contentOf, type Version } from '../kinds/versions/versions.ts'
 import type { FnRoute, Reads } from '../state.ts'
 import type { RouteTable } from './routes.ts'
 
