@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path'
 import { isLoopback, parseListen } from '../base/parse/address.ts'
+import { mebibyte } from '../base/parse/size.ts'
 import { hostTargets } from '../model/network/host-access.ts'
 import { isHostName } from '../model/routing/hosts.ts'
 import { type AdminConfig, type AdminFlags, readAdmin } from './admin.ts'
@@ -131,8 +132,6 @@ export interface InvalidConfig {
 }
 
 export type ConfigResult = { readonly ok: true; readonly config: Config } | InvalidConfig
-
-const mib = 1024 * 1024
 
 export function readConfig(flags: ConfigFlags, env: Env): ConfigResult {
   const read = new Reader(withIronVariables(env))
@@ -316,7 +315,7 @@ function readLimits(read: Reader): Limits {
   const idleMs = read.durationMs('FND_HTTP_IDLE_TIMEOUT')
   return {
     requestBytesMax: read.size('FND_MAX_REQUEST_SIZE'),
-    bufferBytes: read.size('FND_MAX_BUFFERS', { fallback: 0, min: 16 * mib }),
+    bufferBytes: read.size('FND_MAX_BUFFERS', { fallback: 0, min: 16 * mebibyte }),
     requestHeaderBytesMax: read.size('FND_MAX_REQUEST_HEADER_SIZE', { min: 1024 }),
     adminBodyBytesMax: read.size('FND_MAX_ADMIN_BODY_SIZE', { min: 1 }),
     bundleBytesMax: read.size('FND_MAX_BUNDLE_SIZE'),
@@ -326,7 +325,7 @@ function readLimits(read: Reader): Limits {
       read.size('FND_MAX_HDR_RESPONSE_SIZE') || defaultBytes('FND_MAX_HDR_RESPONSE_SIZE'),
     callLogBytesMax: read.size('FND_MAX_LOG_SIZE_BYTES'),
     logBytesMax: read.size('FND_LOG_MEMORY_BYTES'),
-    historyBytesMax: read.size('FND_HISTORY_MAX_BYTES', { min: mib }),
+    historyBytesMax: read.size('FND_HISTORY_MAX_BYTES', { min: mebibyte }),
     waitingPerFnMax: read.count('FND_MAX_WAITING_PER_FN', { min: 1 }),
     waitingMax: read.count('FND_MAX_WAITING', { min: 1 }),
     waitMs: read.durationMs('FND_WAIT_TIMEOUT'),

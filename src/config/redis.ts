@@ -1,6 +1,7 @@
 /** The address and limits of the Redis service. */
 
 import { type Address, parseListen } from '../base/parse/address.ts'
+import { mebibyte } from '../base/parse/size.ts'
 import type { Reader } from './reader.ts'
 
 export interface RedisConfig {
@@ -19,8 +20,6 @@ export interface RedisConfig {
   readonly backlogBytes: number
 }
 
-const mib = 2 ** 20
-
 export function readRedis(read: Reader): RedisConfig {
   const text = read.text('FND_REDIS_LISTEN')
   const listen = parseListen(text)
@@ -30,11 +29,11 @@ export function readRedis(read: Reader): RedisConfig {
   return {
     listen,
     appBytes: read.size('FND_REDIS_MAX_BYTES', { min: 1024 }),
-    valueBytes: read.size('FND_REDIS_MAX_VALUE', { min: 1024, max: 4 * mib }),
+    valueBytes: read.size('FND_REDIS_MAX_VALUE', { min: 1024, max: 4 * mebibyte }),
     scriptSteps: read.count('FND_REDIS_MAX_SCRIPT_STEPS', { min: 1000 }),
     scriptMemoryBytes: read.size('FND_REDIS_MAX_SCRIPT_MEMORY', {
-      min: mib,
-      max: 1024 * mib,
+      min: mebibyte,
+      max: 1024 * mebibyte,
     }),
     connections: read.count('FND_REDIS_MAX_CONNECTIONS', { min: 1 }),
     pipelineDepth: read.count('FND_REDIS_MAX_PIPELINE', { min: 1 }),

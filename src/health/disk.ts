@@ -1,6 +1,7 @@
 /** Free space on the file system of the data directory, and the warnings about it. */
 import { statfsSync } from 'node:fs'
 import { statfs } from 'node:fs/promises'
+import { mebibyte } from '../base/parse/size.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Warning } from '../model/warnings/health.ts'
 
@@ -13,13 +14,16 @@ export interface DiskUsage {
 }
 
 const ageMsMax = 1000
-const mib = 2 ** 20
 
 /** With less free space than these, a node refuses queued calls, changes, and deletions. */
-export const freeBytesFor = { calls: 128 * mib, changes: 64 * mib, deletions: 4 * mib } as const
+export const freeBytesFor = {
+  calls: 128 * mebibyte,
+  changes: 64 * mebibyte,
+  deletions: 4 * mebibyte,
+} as const
 
 /** Logs leave this much free, so that they give way long before anything is refused. */
-const reservedBytes = 512 * mib
+const reservedBytes = 512 * mebibyte
 const reservedInodes = 1024
 
 /** By how much function and access logs may grow; negative if they have to shrink. */
@@ -66,7 +70,7 @@ export function diskUsage(directory: string): DiskUsage {
 }
 
 export function isNearlyFull({ freeBytes, totalBytes }: DiskUsage): boolean {
-  return freeBytes < Math.min(Math.max(totalBytes / 10, 160 * mib), 5120 * mib)
+  return freeBytes < Math.min(Math.max(totalBytes / 10, 160 * mebibyte), 5120 * mebibyte)
 }
 
 function isOutOfInodes({ freeInodes, totalInodes }: DiskUsage): boolean {
@@ -79,7 +83,7 @@ export function diskProblems(usage: DiskUsage, dir: string, isWriteRefused = fal
   const hint =
     `free space in ${dir} or enlarge its disk; you can also delete what is unused ` +
     '(fnd fns rm) and failed calls (fnd calls drop --failed)'
-  const free = `${Math.floor(freeBytes / mib)} of ${Math.floor(totalBytes / mib)} MB free`
+  const free = `${Math.floor(freeBytes / mebibyte)} of ${Math.floor(totalBytes / mebibyte)} MB free`
   const full = (detail: string): Warning[] => [
     { code: 'disk-full', message: `the disk of the data directory is full: ${detail}`, hint },
   ]

@@ -3,7 +3,9 @@
  * trailing window for members that were briefly down. The flush runs in the background and the
  * removal is part of the next write, so neither delays a response or a heartbeat.
  */
+
 import { StartError } from '../base/errors.ts'
+import { mebibyte } from '../base/parse/size.ts'
 import type { LogCache } from './cache.ts'
 import type { Entry } from './core/types.ts'
 import type { MemberLimits } from './member-options.ts'
@@ -28,8 +30,6 @@ export interface LogCompactorOptions {
   /** A record is corrupt, or the flush failed. */
   readonly onFail: (error: Error) => void
 }
-
-const mib = 1024 * 1024
 
 /** While a snapshot is being sent, the entries after it are retained, up to this many windows. */
 const heldWindows = 8
@@ -87,7 +87,7 @@ export class LogCompactor {
     )
     this.#window = new SizeWindow(fromIndex)
     for (let index = fromIndex; index <= log.lastIndex;) {
-      const entries = log.read(index, mib)
+      const entries = log.read(index, mebibyte)
       cache.append(entries)
       for (const entry of entries) this.#window.push(entry.bytes.length)
       index += entries.length

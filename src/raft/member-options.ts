@@ -1,3 +1,4 @@
+import { mebibyte } from '../base/parse/size.ts'
 import { RaftCore } from './core/core.ts'
 import type { LogReader } from './core/types.ts'
 import type { DriverObserver } from './observer.ts'
@@ -59,32 +60,30 @@ export interface MemberLimits {
   readonly unknownAfterMs: number
 }
 
-const mib = 1024 * 1024
-
 export const memberLimits: MemberLimits = {
   tickMs: 20,
   electionTick: 20,
   heartbeatTick: 2,
   pendingMax: 10_000,
-  pendingBytesMax: 64 * mib,
-  entryBytesMax: 8 * mib,
+  pendingBytesMax: 64 * mebibyte,
+  entryBytesMax: 8 * mebibyte,
   batchMax: 1000,
-  batchBytesMax: mib,
+  batchBytesMax: mebibyte,
   applyBytesMax: 64 * 1024,
   holdMs: 2,
   settleMs: 20,
   settleMax: 1024,
-  settleBytes: mib,
+  settleBytes: mebibyte,
   inflightMax: 256,
-  inflightBytesMax: 4 * mib,
+  inflightBytesMax: 4 * mebibyte,
   inboxMax: 4096,
-  cacheBytesMax: 2 * mib,
+  cacheBytesMax: 2 * mebibyte,
   trailingMax: 10_000,
-  trailingBytesMax: 64 * mib,
+  trailingBytesMax: 64 * mebibyte,
   flushEveryMax: 1000,
-  flushEveryBytes: 4 * mib,
+  flushEveryBytes: 4 * mebibyte,
   checkedAtStart: 1000,
-  checkedPieceBytes: mib / 4,
+  checkedPieceBytes: mebibyte / 4,
   retryMs: 1000,
   unknownAfterMs: 3000,
 }

@@ -1,11 +1,10 @@
 /** The fixed size limits of the protocol. */
+import { mebibyte } from '../base/parse/size.ts'
 import type { Args } from './types.ts'
 
-const mib = 2 ** 20
-
 /** Limits one command or transaction. */
-export const requestBytesMax = 16 * mib
-export const replyBytesMax = 64 * mib
+export const requestBytesMax = 16 * mebibyte
+export const replyBytesMax = 64 * mebibyte
 /** Limits a request with `RESTORE`, which must take whatever `DUMP` has replied. */
 export const restoreBytesMax = replyBytesMax + requestBytesMax
 

@@ -3,6 +3,7 @@ import { accessSync, constants, existsSync, readFileSync, statfsSync } from 'nod
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { availableParallelism, freemem, platform, tmpdir, totalmem } from 'node:os'
 import { dirname, join } from 'node:path'
+import { mebibyte } from '../../base/parse/size.ts'
 import { whySuperseded } from '../../cluster/recovery/markers.ts'
 import { type Config, readConfig } from '../../config/config.ts'
 import type { Env } from '../../config/reader.ts'
@@ -20,8 +21,6 @@ import { certificateProblems } from '../../tls/health.ts'
 import { hasService } from '../service/find.ts'
 import type { Session } from '../session.ts'
 import { openNode } from './serve.ts'
-
-const mib = 1024 * 1024
 
 /** Checks whether a server could run here with the settings of this environment. */
 export async function checkMachine(session: Session): Promise<Check[]> {
@@ -96,7 +95,7 @@ function checkDataDir(dir: string): Check[] {
   const superseded = whySuperseded(dir)
   if (superseded !== undefined) return [{ name: 'data', status: 'fail', note: superseded }]
   const usage = diskUsage(dir)
-  const free = `${Math.floor(usage.freeBytes / mib)} MB free in ${dir}`
+  const free = `${Math.floor(usage.freeBytes / mebibyte)} MB free in ${dir}`
   return [
     ...checksOf('disk', [...diskProblems(usage, dir), ...mountProblems(dir)], free),
     fileSystemCheck(dir),
@@ -147,8 +146,8 @@ function checkPlatform(): Check {
 }
 
 function checkMemory(): Check {
-  const note = `${Math.floor(freemem() / mib)} of ${Math.floor(totalmem() / mib)} MB free`
-  return freemem() > 256 * mib
+  const note = `${Math.floor(freemem() / mebibyte)} of ${Math.floor(totalmem() / mebibyte)} MB free`
+  return freemem() > 256 * mebibyte
     ? { name: 'memory', status: 'ok', note }
     : { name: 'memory', status: 'warn', note, hint: 'free some memory, or lower --memory' }
 }
@@ -167,7 +166,7 @@ function checkTemporary(): Check {
     }
   }
   const stat = statfsSync(dir)
-  const freeMb = Math.floor((stat.bavail * stat.bsize) / mib)
+  const freeMb = Math.floor((stat.bavail * stat.bsize) / mebibyte)
   const note = `${freeMb} MB free in ${dir}`
   return freeMb > 256
     ? { name: 'temporary files', status: 'ok', note }

@@ -48,7 +48,7 @@ export function segmentsOf(text: string, search = ''): Segment[] {
 /** The start and the end of each match, in order. */
 function matchEdges(text: string, search: string): number[] {
   if (search === '') return []
-  const pattern = new RegExp(search.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'gi')
+  const pattern = new RegExp(RegExp.escape(search), 'gi')
   return [...text.matchAll(pattern)].flatMap(({ index, 0: found }) => [index, index + found.length])
 }
 

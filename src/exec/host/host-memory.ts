@@ -1,6 +1,7 @@
 /** Measures the memory that the machine, and each cgroup that limits fnd, really has available. */
 import { totalmem } from 'node:os'
 import { join } from 'node:path'
+import { mebibyte } from '../../base/parse/size.ts'
 import {
   availableBytes,
   type MemoryLimit,
@@ -9,7 +10,6 @@ import {
   readOrEmpty,
 } from '../../linux/own-cgroups.ts'
 
-const mib = 2 ** 20
 /** ZFS has a cache of its own. It shrinks on demand, but the kernel reports it as used. */
 const zfsCachePath = '/proc/spl/kstat/zfs/arcstats'
 /**
@@ -33,7 +33,7 @@ export function openHostMemory(
   machineBytes = totalmem(),
 ): HostMemory {
   const limits = memoryLimits(read).filter(({ bytes }) => bytes < machineBytes)
-  const sizeMb = Math.floor(Math.min(machineBytes, ...limits.map(({ bytes }) => bytes)) / mib)
+  const sizeMb = Math.floor(Math.min(machineBytes, ...limits.map(({ bytes }) => bytes)) / mebibyte)
   // 73 MiB of 512, 146 of 1024, and 192 of 2048.
   const reserveMb = Math.floor(Math.min(sizeMb / 7, 128 + sizeMb / 32, 512))
   const hasZfs = read(zfsCachePath) !== ''
@@ -46,7 +46,7 @@ export function openHostMemory(
         onMachine + (hasZfs ? zfsCacheBytes(read) : 0),
         ...limits.map(limit => availableUnder(limit, read)),
       )
-      return Number.isNaN(bytes) ? undefined : Math.max(0, bytes) / mib
+      return Number.isNaN(bytes) ? undefined : Math.max(0, bytes) / mebibyte
     },
   }
 }

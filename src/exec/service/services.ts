@@ -9,6 +9,7 @@
 
 import { dirname, join } from 'node:path'
 import { FndError } from '../../base/errors.ts'
+import { mebibyte } from '../../base/parse/size.ts'
 import { isSystemError } from '../../linux/errors.ts'
 import type { ServiceManifest } from '../../model/manifests/service.ts'
 import { functionSettings } from '../../model/settings/function-settings.ts'
@@ -83,7 +84,6 @@ type ServiceBundle = BundleFiles & { readonly manifest: ServiceManifest }
 
 export type HostProcess = ServiceProcess<SandboxedProcess, Workspace>
 
-const mib = 2 ** 20
 /**
  * Runs `$0`, and kills its process group when descriptor 3 ends. Without a pid namespace, the
  * kernel would kill only the shell if fnd crashed.
@@ -210,7 +210,7 @@ export class Services {
         cwd,
         fnDir: undefined,
         network: spec.network,
-        memoryBytesMax: spec.memoryMb * mib,
+        memoryBytesMax: spec.memoryMb * mebibyte,
         // The one-off command of a function has the limits of a service too.
         owner: { ...spec, isService: true },
         ...fileUseOfService(spec),
@@ -238,8 +238,8 @@ export class Services {
     const request = {
       image: spec.image,
       layers,
-      bytesMax: diskMb * mib,
-      sharedBytesMax: spec.memoryMb * mib,
+      bytesMax: diskMb * mebibyte,
+      sharedBytesMax: spec.memoryMb * mebibyte,
       tools,
     }
     const { sandboxed, workspace } = await this.#spawn(request, specOf, spec.mount)

@@ -1,7 +1,9 @@
 /** Reads the index and the files of stored trees, and checks each against its hash before use. */
+
 import { stat } from 'node:fs/promises'
 import { Claim } from '../../base/buffers.ts'
 import { FndError } from '../../base/errors.ts'
+import { mebibyte } from '../../base/parse/size.ts'
 import { joinOrRun, Lanes } from '../../base/serial.ts'
 import { free } from '../../http/relay.ts'
 import {
@@ -33,28 +35,27 @@ export interface ByteRange {
   readonly end: number
 }
 
-const mib = 2 ** 20
 /** A file up to this size is kept in memory. A larger one is read in pieces. */
 const keptBytesMax = 256 * 1024
 /** A download holds one piece until its client takes it. Bytes beyond `min` need the budget. */
 const pieceBytes = { min: 16 * 1024, max: 512 * 1024 }
 /** The limit on the cache together with files that have left it but are still being sent. */
-const liveBytesMax = 80 * mib
+const liveBytesMax = 80 * mebibyte
 /** Bounds the time that parsing takes. A page that `fnd deploy` wrote has about 16 kB. */
-const pageBytesMax = 2 * mib
+const pageBytesMax = 2 * mebibyte
 
 export class Objects {
   readonly #deps: ObjectDeps
-  readonly #roots = new Cache<string[]>(4 * mib, pages => 100 * pages.length)
-  readonly #pages = new Cache<TreeEntry[]>(16 * mib, page => 2 * JSON.stringify(page).length)
-  readonly #contents = new Cache<Uint8Array>(64 * mib, bytes => bytes.length)
+  readonly #roots = new Cache<string[]>(4 * mebibyte, pages => 100 * pages.length)
+  readonly #pages = new Cache<TreeEntry[]>(16 * mebibyte, page => 2 * JSON.stringify(page).length)
+  readonly #contents = new Cache<Uint8Array>(64 * mebibyte, bytes => bytes.length)
   #liveBytes = 0
   /** Many responses share a file's bytes, so only the collector knows when all are done. */
   readonly #collected = new FinalizationRegistry<number>(bytes => {
     this.#liveBytes -= bytes
   })
   /** The large files that were hashed since they last changed. */
-  readonly #checked = new Cache<true>(4 * mib, () => 0)
+  readonly #checked = new Cache<true>(4 * mebibyte, () => 0)
   readonly #repairs = new Map<string, Promise<void>>()
   /** Limits parallel reads, so that other work of the thread pool never waits behind many. */
   readonly #reads = new Lanes(4)

@@ -88,7 +88,7 @@ export function textMatcher(filter: LogFilter): (text: string) => boolean {
 export function rawTextMatcher({ grep, ignoresCase }: LogFilter): (text: string) => boolean {
   if (grep === undefined) return () => true
   if (ignoresCase !== true) return text => text.includes(grep)
-  const pattern = new RegExp(grep.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'i')
+  const pattern = new RegExp(RegExp.escape(grep), 'i')
   return text => pattern.test(text)
 }
 

@@ -8,6 +8,7 @@ import { hostname } from 'node:os'
 import { FndError } from '../../base/errors.ts'
 import { every } from '../../base/faults.ts'
 import type { Logger } from '../../base/log.ts'
+import { mebibyte } from '../../base/parse/size.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import { resolvesWithin } from '../../base/time/wait.ts'
 import type { FnSpec } from '../../exec/driver.ts'
@@ -30,10 +31,9 @@ export interface SyslogOptions {
   readonly caCertificates?: readonly string[]
 }
 
-const mib = 1024 * 1024
 const limitsDefault: SyslogLimits = {
-  heldBytesMax: 4 * mib,
-  allHeldBytesMax: 16 * mib,
+  heldBytesMax: 4 * mebibyte,
+  allHeldBytesMax: 16 * mebibyte,
   connectMs: 10_000,
   checkMs: 2000,
   idleMs: 60_000,

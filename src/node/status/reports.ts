@@ -2,6 +2,7 @@
 
 import type { NodeReports } from '../../api/cluster/node.ts'
 import { serviceOf } from '../../api/objects/deployed-hosts.ts'
+import { mebibyte } from '../../base/parse/size.ts'
 import { commit, version } from '../../base/version.ts'
 import type { PeerStatus } from '../../cluster/link/peers.ts'
 import type { Config } from '../../config/config.ts'
@@ -47,8 +48,6 @@ export interface ReportDeps {
   readonly firewall: Firewall
   readonly direct: Pick<DirectPaths, 'report'>
 }
-
-const mib = 1024 * 1024
 
 export function makeReports(deps: ReportDeps): NodeReports {
   const { config, exec, status } = deps
@@ -179,8 +178,8 @@ export function metricSources(deps: {
       const sum = (pick: (fn: (typeof fns)[number]) => number): number =>
         fns.reduce((total, fn) => total + pick(fn), 0)
       return {
-        memoryUsedBytes: stats.memoryMbUsed * mib,
-        memoryBytesMax: (stats.memoryMbUsed + stats.memoryMbAvailable) * mib,
+        memoryUsedBytes: stats.memoryMbUsed * mebibyte,
+        memoryBytesMax: (stats.memoryMbUsed + stats.memoryMbAvailable) * mebibyte,
         waiting: stats.waiting,
         spareRuntimes: driver.spares().count,
         startsTotal: instanceWatch.startsTotal,

@@ -1,3 +1,4 @@
+import { mebibyte } from '../../base/parse/size.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import type { Rows } from '../types.ts'
 import { after, readUint, uint32 } from './encoding.ts'
@@ -20,7 +21,6 @@ export interface RowReader<T> {
   read(key: Bytes, value: Bytes): T
 }
 
-const mebibyte = 2 ** 20
 /** A row travels in one log entry, of at most 8 MiB. Only the entry of a stream can be larger. */
 const rowBytesMax = 7.5 * mebibyte
 const mostTrackedRows = 100_000

@@ -1,4 +1,5 @@
 /** How much one request may do. */
+import { mebibyte } from '../../base/parse/size.ts'
 
 export interface WorkLimits {
   /** A step is about the cost of reading one row. */
@@ -27,14 +28,12 @@ export function leaveToExecutor(): never {
   throw notSmall
 }
 
-const mib = 2 ** 20
-
 /** For changes that must fit one log entry, such as those of the sweep. */
 export const entryWork: WorkLimits = {
   steps: 1_000_000,
-  readBytes: 64 * mib,
+  readBytes: 64 * mebibyte,
   writtenRows: Number.POSITIVE_INFINITY,
-  writtenBytes: 5 * mib,
+  writtenBytes: 5 * mebibyte,
   removedMembers: Number.POSITIVE_INFINITY,
   scriptMs: 5000,
   isTrial: false,
@@ -50,14 +49,14 @@ export const trialWork: WorkLimits = {
 }
 
 /** For the reads that a node runs on its event loop. */
-export const smallWork: WorkLimits = { ...trialWork, steps: 2048, readBytes: mib }
+export const smallWork: WorkLimits = { ...trialWork, steps: 2048, readBytes: mebibyte }
 
 /** These limits bound the memory of the thread that runs a long request. */
 export const longWork: WorkLimits = {
   steps: 10_000_000,
-  readBytes: 256 * mib,
+  readBytes: 256 * mebibyte,
   writtenRows: 2_500_000,
-  writtenBytes: 256 * mib,
+  writtenBytes: 256 * mebibyte,
   removedMembers: trialWork.removedMembers,
   scriptMs: 60_000,
   isTrial: false,

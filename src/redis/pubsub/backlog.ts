@@ -1,11 +1,11 @@
 /** Counts, by app, the messages that wait to be sent to a peer or to be delivered from one. */
+import { mebibyte } from '../../base/parse/size.ts'
 
-const mib = 2 ** 20
 /** Above this, the app's publishers wait. */
-const busyBytes = 2 * mib
+const busyBytes = 2 * mebibyte
 /** Scripts cannot wait, so above these a busy app's messages are dropped. */
-const appBytesMax = 64 * mib
-const totalBytesMax = 128 * mib
+const appBytesMax = 64 * mebibyte
+const totalBytesMax = 128 * mebibyte
 
 export class MessageBacklog {
   readonly #byApp = new Map<string, number>()

@@ -3,7 +3,9 @@
  * most one log entry, with the changed rows and the answers to the batches that changed them. It
  * does no I/O of its own; a node runs it in a thread (thread.ts).
  */
+
 import { assert } from '../../base/errors.ts'
+import { mebibyte } from '../../base/parse/size.ts'
 import type { Bytes } from '../../store/redis/codec.ts'
 import { Reader } from '../../store/redis/codec.ts'
 import { encodeRedisEntry } from '../../store/redis/entry.ts'
@@ -53,9 +55,8 @@ export interface ExecutorPorts extends ContextPorts {
   readonly onFault: OnFault
 }
 
-const mib = 1024 * 1024
 /** With a pass's earlier batches, an entry stays below Raft's limit of 8 MiB. */
-const requestBytesMax = 6 * mib
+const requestBytesMax = 6 * mebibyte
 const passMsMax = 5
 const sweepRows = 250
 
@@ -365,7 +366,7 @@ export class Executor {
     const hasEffects = this.#overlay.mark > mark
     const bytes = outcome.reply.length + bytesOf(publications)
     // A long reply would otherwise go into the log with the writes before it.
-    if (progress.hasEffects && !hasEffects && bytes > mib) return undefined
+    if (progress.hasEffects && !hasEffects && bytes > mebibyte) return undefined
     // The watch ends only here, since until here the transaction may have to run again.
     if ('transaction' in request) this.#interests.unwatch(stream, batch.session)
     progress.hasEffects ||= hasEffects

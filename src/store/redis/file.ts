@@ -4,6 +4,7 @@ import { totalmem } from 'node:os'
 import { dirname } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { fsyncDirSync, fsyncFile } from '../../base/files/fsync.ts'
+import { mebibyte } from '../../base/parse/size.ts'
 import { memoryLimits, readOrEmpty } from '../../linux/own-cgroups.ts'
 import { criticalScheduler } from '../../raft/scheduler.ts'
 import { MachineFile, type MachineFileOptions } from '../disk/machine-file.ts'
@@ -12,8 +13,7 @@ import { freeBytesOf } from '../log/free-space.ts'
 import { RedisDb } from './db.ts'
 import { LmdbRedis } from './lmdb.ts'
 
-const mib = 2 ** 20
-const newFileBytes = mib
+const newFileBytes = mebibyte
 
 /**
  * The log has every change, so rows are written late: a key that changes often then costs one page
@@ -25,7 +25,10 @@ export function lateWriteLimits(
   freeDiskBytes: number,
   random: number,
 ): Partial<WriteBackLimits> {
-  const budgetBytes = Math.max(2 * mib, Math.min(16 * mib, memoryBytes / 128, freeDiskBytes / 32))
+  const budgetBytes = Math.max(
+    2 * mebibyte,
+    Math.min(16 * mebibyte, memoryBytes / 128, freeDiskBytes / 32),
+  )
   const bytesMax = budgetBytes * (1 - random / 8)
   // Fewer entries than the log keeps anyway, so that its compaction forces no write.
   return { bytesMax, rowsMax: Number.POSITIVE_INFINITY, entriesMax: 9000, heldFactor: 2 }

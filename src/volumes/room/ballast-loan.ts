@@ -5,17 +5,17 @@
  */
 
 import { truncateSync } from 'node:fs'
+import { mebibyte } from '../../base/parse/size.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import { diskUsage } from '../../health/disk.ts'
 import { ballastBytesOf, ballastPathOf, spaceForVolumes } from '../../store/disk/volume-space.ts'
 import { totalBytes } from '../messages/texts.ts'
 import { ballastBytesMax, ballastBytesMin } from './ballast.ts'
 
-const mib = 2 ** 20
 const loanBytes = ballastBytesMax - ballastBytesMin
 /** Deleting a snapshot of this size repays the loan, and still leaves the apps their headroom. */
-const snapshotBytesMin = loanBytes + 128 * mib
-const smallDiskBytes = 2560 * mib
+const snapshotBytesMin = loanBytes + 128 * mebibyte
+const smallDiskBytes = 2560 * mebibyte
 
 export class BallastLoan {
   readonly #cluster: ClusterParts

@@ -3,13 +3,13 @@
  * (released) when volumes fill the disk. Pure.
  */
 
+import { mebibyte } from '../../base/parse/size.ts'
 import { freeBytesFor } from '../../health/disk.ts'
 
-const mib = 2 ** 20
 /** The free space after a release of ballast, which is enough for queued calls. */
-const freeBytesWanted = freeBytesFor.calls + 32 * mib
+const freeBytesWanted = freeBytesFor.calls + 32 * mebibyte
 /** Enough to release ballast twice, with room for what the node itself writes in between. */
-export const ballastBytesMax = 2 * freeBytesWanted + 32 * mib
+export const ballastBytesMax = 2 * freeBytesWanted + 32 * mebibyte
 /** Enough to release ballast once. */
 export const ballastBytesMin = freeBytesWanted
 
@@ -20,8 +20,8 @@ export interface BallastFacts {
 }
 
 export function wantedBallastBytes({ freeBytes, ballastBytes }: BallastFacts): number {
-  const mibs = Math.floor((freeBytes + ballastBytes - freeBytesWanted) / mib)
-  return Math.min(ballastBytesMax, Math.max(0, mibs * mib))
+  const mibs = Math.floor((freeBytes + ballastBytes - freeBytesWanted) / mebibyte)
+  return Math.min(ballastBytesMax, Math.max(0, mibs * mebibyte))
 }
 
 export function mustRelease({ freeBytes, ballastBytes }: BallastFacts): boolean {

@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path'
 import type { ContainerCreateOptions, HostConfig } from 'dockerode'
+import { mebibyte } from '../../../base/parse/size.ts'
 import type { DockerConfig } from '../../../config/docker.ts'
 import { servicePidsFactor } from '../../../config/service-limits.ts'
 import type { FilePermissions } from '../../../model/images/file-modes.ts'
@@ -88,7 +89,6 @@ export interface ServicePlan {
   readonly input: 'pipe' | 'terminal' | undefined
 }
 
-const mib = 1024 * 1024
 const dockerShmMb = 64
 
 export const containerUid = 1000
@@ -209,7 +209,7 @@ function serviceHostConfig(
     ReadonlyRootfs: isReadOnly,
     Tmpfs: Object.fromEntries(tmpfs.map(path => [path, tmpfsOptions?.[path] ?? 'exec,mode=1777'])),
     // Files in /dev/shm count towards the memory limit, so no second limit is needed.
-    ShmSize: Math.max(dockerShmMb, spec.memoryMb) * mib,
+    ShmSize: Math.max(dockerShmMb, spec.memoryMb) * mebibyte,
     CapDrop: ['ALL'],
     CapAdd: capabilities.filter(one => !config.isRootForbidden || one === 'NET_BIND_SERVICE'),
     SecurityOpt: ['no-new-privileges'],
@@ -284,7 +284,7 @@ export function overrideDefaults(
 ): HostConfig {
   return {
     IpcMode: 'private',
-    ShmSize: Math.max(dockerShmMb * mib, host.Memory ?? 0),
+    ShmSize: Math.max(dockerShmMb * mebibyte, host.Memory ?? 0),
     // Programs read their limits at the top of /sys/fs/cgroup, which would be that of the host.
     ...(hasCgroupV2 && { CgroupnsMode: 'private' }),
     // Docker has no other default for these two modes, and refuses the value `private`.
@@ -297,7 +297,7 @@ function hostConfig(plan: ContainerPlan): HostConfig {
   const { spec, config, limits } = plan
   const inodes = config.tmpInodesMax === 0 ? '' : `,nr_inodes=${config.tmpInodesMax}`
   const { milliCpus, route: { tmpMb } = {} } = spec
-  const tmpBytes = tmpMb ? tmpMb * mib : limits.tmpBytesMax
+  const tmpBytes = tmpMb ? tmpMb * mebibyte : limits.tmpBytesMax
   const ulimit = (Name: string, value: number) => ({ Name, Soft: value, Hard: value })
   return {
     Init: true,
@@ -305,7 +305,10 @@ function hostConfig(plan: ContainerPlan): HostConfig {
     Tmpfs: { '/tmp': `size=${tmpBytes},exec,mode=1777${tmpOwner(plan)}${inodes}` },
     ...bindMounts(plan),
     ...(plan.service === undefined && functionPrivilegesOf(plan)),
-    ...(!spec.hasNoMemoryLimit && { Memory: spec.memoryMb * mib, MemorySwap: spec.memoryMb * mib }),
+    ...(!spec.hasNoMemoryLimit && {
+      Memory: spec.memoryMb * mebibyte,
+      MemorySwap: spec.memoryMb * mebibyte,
+    }),
     // Workers keep the score of 0.6.0, because another would restart them at an upgrade.
     OomScoreAdj: policyOf(spec, spec.purpose === 'worker' ? 'instance' : spec.purpose).oomScore,
     ...(milliCpus && { CpuPeriod: cpuPeriodUs, CpuQuota: cpuQuotaUs(milliCpus) }),
