@@ -84,6 +84,7 @@ const consoleHelpers = [
   'src/base/shape.ts',
   'src/cli/checks/app-check.ts',
   'src/cli/checks/follower.ts',
+  'src/cli/checks/outage.ts',
   'src/cli/checks/regressions.ts',
   'src/cli/checks/still-current.ts',
   'src/cli/output/start-text.ts',

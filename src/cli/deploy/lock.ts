@@ -1,15 +1,13 @@
 /** Holds an app's lock, so that no other deploy lands between the steps of this one. */
 
-import { CliError } from '../../base/cli-error.ts'
 import { deployIdHeader, noDeployId } from '../../model/access.ts'
 import type { WireDeployLock } from '../../wire/deploys.ts'
+import { outlastOutage } from '../checks/outage.ts'
 import type { FndClient } from '../client.ts'
 import { printable } from '../output/terminal-text.ts'
 import type { Session } from '../session.ts'
 
 const retryMs = 250
-/** A deploy that is already waiting outlasts an election or a restart of its node. */
-const outageMsMax = 30_000
 const releaseTimeoutMs = 5000
 
 /**
@@ -78,18 +76,12 @@ async function request(
     [deployIdHeader]: id ?? noDeployId,
     ...(isFirst && { prefer: 'respond-async' }),
   }
-  for (let failedMs: number | undefined; ; await Bun.sleep(retryMs)) {
-    let status = 503
-    try {
-      const response = await client.open('POST /fnd/v1/deploy-locks/:app', { app, headers })
-      status = response.status
-      return await client.read(response)
-    } catch (error) {
-      failedMs ??= performance.now()
-      const mayPass = error instanceof CliError && status >= 502 && status <= 504
-      if (isFirst || !mayPass || performance.now() - failedMs > outageMsMax) throw error
-    }
+  const open = async () => {
+    const response = await client.open('POST /fnd/v1/deploy-locks/:app', { app, headers })
+    if (response.status >= 502 && response.status <= 504) throw await client.failure(response)
+    return response
   }
+  return client.read(await (isFirst ? open() : outlastOutage(open)))
 }
 
 /** A lost lock needs no report here, because the server refuses the deploy's next change. */

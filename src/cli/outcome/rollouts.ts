@@ -6,6 +6,7 @@ import { commandWaitText } from '../../model/deploys/rollout-text.ts'
 import { brokenRootHintFor } from '../../model/services/start-failure.ts'
 import type { RolloutList, RolloutStatus, RootError } from '../../wire/versions.ts'
 import { type Follower, type FollowingClient, sleep } from '../checks/follower.ts'
+import { outlastOutage } from '../checks/outage.ts'
 import { reportOf, rootWarning, runOnceHint } from '../output/start-text.ts'
 
 /** The rollouts that one change has started. */
@@ -56,8 +57,6 @@ export interface EndedRollouts {
 const pollMsMax = 250
 /** A rollout that is done sooner shows no progress. */
 const quietMs = 500
-/** How long the server may be unreachable or without a leader. */
-const outageMsMax = 30_000
 /** How long after a failed start the leader may take to decide what becomes of its rollout. */
 const decisionMsMax = 5000
 
@@ -206,17 +205,17 @@ function interruptionOf(items: readonly RolloutStatus[]): string {
 }
 
 async function poll(client: FollowingClient, path: string): Promise<RolloutList> {
-  for (const untilMs = performance.now() + outageMsMax; ; await sleep(pollMsMax)) {
-    const response = await client.openRollouts(path).catch(error => {
-      if (!(error instanceof CliError)) throw error
-      return error
-    })
-    if (!(response instanceof CliError) && response.ok) {
-      return response.json()
-    }
-    const error = response instanceof CliError ? response : await client.failure(response)
-    const mayPass = response instanceof CliError || response.status >= 500
-    if (mayPass && performance.now() < untilMs) continue
+  const open = async () => {
+    const response = await client.openRollouts(path)
+    if (response.status >= 500) throw await client.failure(response)
+    return response
+  }
+  try {
+    const response = await outlastOutage(open, performance.now())
+    if (!response.ok) throw await client.failure(response)
+    return response.json()
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
     const message = `the change is stored, but its rollout cannot be followed: ${error.message}`
     throw new CliError(error.reason, message, {
       cause: error,

@@ -6,6 +6,7 @@ import { isCovered } from '../../model/services/group-states.ts'
 import { isOneOffType, isTrouble, serviceName, serviceText } from '../../model/services/state.ts'
 import type { WireService } from '../../wire/services.ts'
 import { type Follower, type FollowingClient, type Progress, sleep } from '../checks/follower.ts'
+import { outlastOutage } from '../checks/outage.ts'
 import { printable } from '../output/terminal-text.ts'
 
 /**
@@ -19,8 +20,6 @@ const pollMsMax = 250
 const quietMs = 3000
 /** Memory that a change frees, and a node's report, may take a moment. */
 const recheckMs = 3000
-/** How long the server may be unreachable or without a leader. */
-const outageMsMax = 30_000
 const waitMsMax = 900_000
 /** How long a change waits for a member of a replica group while another one is up. */
 const memberWaitMs = 10_000
@@ -142,17 +141,15 @@ export async function pollServices(
   client: FollowingClient,
   query: Readonly<Record<string, string>>,
 ): Promise<readonly WireService[]> {
-  for (const untilMs = performance.now() + outageMsMax; ; await sleep(pollMsMax)) {
-    try {
-      return (await client.request('GET /fnd/v1/services', { query })).items
-    } catch (error) {
-      if (!(error instanceof CliError)) throw error
-      if (performance.now() < untilMs) continue
-      const message = `the change is stored, but its result is unknown: ${error.message}`
-      throw new CliError(error.reason, message, {
-        cause: error,
-        hint: 'fnd status names what does not run',
-      })
-    }
+  const request = () => client.request('GET /fnd/v1/services', { query })
+  try {
+    return (await outlastOutage(request, performance.now())).items
+  } catch (error) {
+    if (!(error instanceof CliError)) throw error
+    const message = `the change is stored, but its result is unknown: ${error.message}`
+    throw new CliError(error.reason, message, {
+      cause: error,
+      hint: 'fnd status names what does not run',
+    })
   }
 }
