@@ -26,6 +26,8 @@ const smallPart = 1 / 8
 const optionalBytesMax = 64 * mebibyte
 /** While shares are tight, each goes on with this many reads in each interval. */
 const [readsPerTurn, turnMs] = [4, 10]
+/** A collection holds the event loop, so the holders that are closed within this time share one. */
+const collectionDelayMs = 500
 
 export function budgetBytesFor(memoryBytes: number): number {
   return Math.floor(Math.min(1024 * mebibyte, Math.max(64 * mebibyte, memoryBytes / 10)))
@@ -53,6 +55,7 @@ export class BufferBudget {
   readonly #shares = new Map<string, Share>()
   readonly #waiting = new Map<Reader, () => void>()
   #turn: Timer | undefined
+  #collection: Timer | undefined
   #isSettling = false
 
   get bytesMax(): number {
@@ -121,6 +124,17 @@ export class BufferBudget {
     this.#turn ??= setTimeout(this.#giveTurns, turnMs)
   }
 
+  /**
+   * Call it after closing holders. The garbage collector lets the heap grow to a multiple of what
+   * is in use, so their buffers would stay while those of the next holders fill the budget again.
+   */
+  collectSoon(): void {
+    this.#collection ??= setTimeout(() => {
+      this.#collection = undefined
+      Bun.gc(true)
+    }, collectionDelayMs).unref()
+  }
+
   /** The app's bytes as a part of what it could hold beside the others. */
   #fillOf(appId: string): number {
     const own = this.bytesOf(appId)
@@ -138,7 +152,9 @@ export class BufferBudget {
       contain({ operation: 'freeing buffers' }, () => holder.shed(share.bytes - keptBytes))
       count += 1
     }
-    if (count > 0) this.onShed?.(appId, count)
+    if (count === 0) return
+    this.onShed?.(appId, count)
+    this.collectSoon()
   }
 
   /** Those that hold the most read first, because they are the nearest to releasing it. */

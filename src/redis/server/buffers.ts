@@ -118,6 +118,7 @@ export class AppBuffers {
     for (const holder of holders.sort((a, b) => sizeOf(b) - sizeOf(a))) {
       if (isEnough()) break
       holder.evict(reason)
+      buffers.collectSoon()
       count += 1
     }
     return count
