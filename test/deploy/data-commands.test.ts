@@ -67,6 +67,23 @@ test('a database that is written to during its copy replaces nothing', async () 
   await ledger.check(own)
 }, 120_000)
 
+test('a pipe is refused as the source of a copy, and named if a directory has one', async () => {
+  using user = new Workspace(fnd, { 'f.js': 'export default () => 1', 'spool/mail': 'hello' })
+  await Bun.$`mkfifo ${join(user.dir, 'spool/pickup')}`
+  await user.ok('deploy f.js --app piped --volume data')
+  expect(await user.run('volumes cp spool/pickup piped/f:data/pickup')).toMatchObject({
+    code: 2,
+    stdout: '',
+    stderr: expect.stringContaining('cannot copy spool/pickup: it is a pipe'),
+  })
+  expect(await user.run('volumes cp spool piped/f:data')).toMatchObject({
+    code: 0,
+    stderr: expect.stringMatching(/warning: left out \S*spool\/pickup, which is a pipe/),
+  })
+  await user.ok('volumes cp piped/f:data back')
+  expect(await Bun.file(join(user.dir, 'back/mail')).text()).toBe('hello')
+}, 120_000)
+
 test('a file that grows while it is read breaks off its copy', async () => {
   using user = new Workspace(fnd, { 'app.log': 'x'.repeat(4_000_000) })
   const path = join(user.dir, 'app.log')

@@ -18,18 +18,21 @@ const readAsync = promisify(read)
 /** The extended header of an entry. */
 type ExtraFields = Readonly<Record<string, string>>
 
+type OnSpecial = (path: Buffer) => void
+
 export function packPath(path: string, name: string): AsyncGenerator<Uint8Array> {
   return packEntries(entriesOfPath(Buffer.from(path), name))
 }
 
-/** Links are sent as links. Sockets, pipes and devices are left out. */
+/** Links are sent as links. Sockets, pipes and devices are left out, and given to `onSpecial`. */
 export async function* entriesOfPath(
   source: Buffer,
   name: string | Buffer,
   withOwners = false,
+  onSpecial?: OnSpecial,
 ): AsyncGenerator<TarEntry> {
   let turnEndMs = performance.now() + turnMs
-  for (const entry of walk(source, Buffer.from(name), withOwners)) {
+  for (const entry of walk(source, Buffer.from(name), withOwners, onSpecial)) {
     yield entry
     if (performance.now() < turnEndMs) continue
     await setImmediate()
@@ -37,7 +40,12 @@ export async function* entriesOfPath(
   }
 }
 
-function* walk(source: Buffer, name: Buffer, withOwners: boolean): Generator<TarEntry> {
+function* walk(
+  source: Buffer,
+  name: Buffer,
+  withOwners: boolean,
+  onSpecial: OnSpecial | undefined,
+): Generator<TarEntry> {
   const stats = lstatSync(source)
   const target = stats.isSymbolicLink() ? readlinkSync(source, 'buffer') : undefined
   const owner = withOwners ? exactFields(stats.uid, stats.gid, stats.mode & 0o1777) : {}
@@ -56,8 +64,15 @@ function* walk(source: Buffer, name: Buffer, withOwners: boolean): Generator<Tar
     yield { header: { ...header, type: 'directory' } }
     for (const child of readdirSync(source, 'latin1')) {
       const suffix = Buffer.from(`/${child}`, 'latin1')
-      yield* walk(Buffer.concat([source, suffix]), Buffer.concat([name, suffix]), withOwners)
+      yield* walk(
+        Buffer.concat([source, suffix]),
+        Buffer.concat([name, suffix]),
+        withOwners,
+        onSpecial,
+      )
     }
+  } else {
+    onSpecial?.(source)
   }
 }
 

@@ -64,10 +64,16 @@ async function copyIn(
   keepsOwners: boolean,
 ): Promise<void> {
   const { client } = session
+  const stats = statSync(source)
+  if (!stats.isFile() && !stats.isDirectory()) {
+    throw new CliError('usage', `cannot copy ${source}: it is a pipe, a socket or a device`, {
+      hint: 'save its content to a file, and copy that',
+    })
+  }
   await confirmDiscards(session, volume)
   const checkApp = await prepareVolumeCheck(session, [volume], 'stored')
   const local = new LocalSource(realpathSync(source), basename(resolve(source)), keepsOwners)
-  const isIntoDirectory = path.endsWith('/') && statSync(source).isFile()
+  const isIntoDirectory = path.endsWith('/') && stats.isFile()
   const response = await client
     .open('PUT /fnd/v1/volumes/:app/:fn/files', {
       ...names,
@@ -82,6 +88,8 @@ async function copyIn(
   if (!response.ok) throw local.failure ?? (await client.failure(response))
   for (const changed of local.changed)
     session.terminal.note(`warning: ${changed} changed meanwhile, so its copy is not current`)
+  for (const special of local.leftOut)
+    session.terminal.note(`warning: left out ${special}, which is a pipe, a socket or a device`)
   await checkApp()
 }
 

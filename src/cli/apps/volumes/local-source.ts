@@ -13,6 +13,8 @@ export class LocalSource {
   failure: CliError | undefined
   /** The files that were written to after their reading had begun. Set when the tar ends. */
   changed: readonly string[] = []
+  /** The sockets, pipes and devices that the tar lacks, because no snapshot could hold them. */
+  readonly leftOut: string[] = []
   readonly #path: string
   readonly #name: string
   readonly #withOwners: boolean
@@ -55,6 +57,7 @@ export class LocalSource {
         Buffer.from(this.#path + suffix),
         this.#name + suffix,
         this.#withOwners,
+        path => this.leftOut.push(path.toString()),
       )
       for await (const entry of entries) {
         const { header, content } = entry
