@@ -54,6 +54,7 @@ test.each([
   ['cp db:/data/dump.sql .', 'fnd volumes cp <app>/<service>:<path> <file>'],
   ['stats', 'fnd top <app>'],
   ['volumes list shop/db', 'fnd volumes snapshots <app>/<service>'],
+  ['service list', 'services are under fnd fns'],
   ['logs --tail', 'follow with -f'],
   ['logs -a shop', 'name the app as an argument'],
   ['schedules add shop/web @daily --timeout 5s', '--async-timeout'],

@@ -90,6 +90,11 @@ const usageRows: readonly (readonly [command: RegExp, complaint: RegExp, pointer
     /^too many arguments for 'list'/,
     'it lists all volumes; for the snapshots of one: fnd volumes snapshots <app>/<service>',
   ],
+  [
+    /^service$/,
+    /^unknown command/,
+    "fnd service has install and uninstall, for systemd; your apps' services are under fnd fns",
+  ],
   [/^logs$/, /^unknown option '(?:-t|--tail)'/, 'follow with -f, or show the last lines with -n'],
   [
     /^schedules?$/,

@@ -11,7 +11,7 @@ export function addService(program: CliCommand): void {
   const serve = program.commands.find(command => command.name() === 'serve')
   const service = program
     .command('service')
-    .description('run fnd as a systemd service')
+    .description("run fnd as a systemd service; for your apps' services, see fnd fns")
     .example('sudo ./fnd service install', 'install and start it, or upgrade it')
     .example('sudo fnd service uninstall', 'remove it and keep the data')
   const install = service

@@ -37,6 +37,8 @@ export function addDeploy(program: CliCommand): void {
       '--volume',
       '--stage',
       '--watch',
+      '--image',
+      '--rollback-on-failure',
     )
     .description(
       'deploy a function, a web service, a static site, an image, a project or Compose files',
