@@ -1,9 +1,18 @@
 /**
  * Redis rows as a third state machine of the log. It only puts and deletes rows, which the leader's
  * executor has computed. Until the first Redis entry it has no records, and only follows the index.
+ *
+ * A changed row passes through three layers, and a read looks at them in this order:
+ *
+ * 1. `#active` has the changes since the last write began.
+ * 2. `#frozen` has the changes that are being written. It is kept until they are durable.
+ * 3. `#records` is the file, with a cache in front of it.
+ *
+ * `WriteBack` decides when a write begins, and `FileWriter` carries it out. The changes that a
+ * crash loses from the first two layers are replayed from the log.
  */
 
-import { assert, type FndError } from '../../base/errors.ts'
+import { assert } from '../../base/errors.ts'
 import { notifyAll } from '../../base/faults.ts'
 import type { CommittedEntry, LogStore, Scheduler } from '../../raft/ports.ts'
 import { splitAt } from '../../raft/split.ts'
@@ -18,10 +27,10 @@ import {
   isRedisEntry,
   type RedisEntry,
 } from './entry.ts'
-import { decodePosition, encodePosition, initialPosition, type RedisPosition } from './position.ts'
+import { type BeginCopy, FileWriter } from './file-writer.ts'
+import { decodePosition, initialPosition, type RedisPosition } from './position.ts'
 import type { RedisRecords } from './records.ts'
 import { RowCache } from './row-cache.ts'
-import { SlicedWrite } from './sliced-write.ts'
 
 export interface RedisDbOptions {
   /** Undefined if Redis was never used. */
@@ -53,33 +62,25 @@ export class RedisDb {
   afterApply = (run: () => void): void => run()
   readonly #create: () => RedisRecords
   readonly #scheduler: Scheduler
-  readonly #rowsPerSlice: number
+  readonly #writer: FileWriter
   readonly #writeBack: WriteBack<RedisPosition>
   #records: RedisRecords | undefined
   #active = new Map<Bytes, Bytes | undefined>()
   /** The memory that `#active` takes, and the size of the entries that a start would replay. */
   #activeBytes = 0
   #entryBytes = 0
-  /** The changes that are being written. */
   #frozen = new Map<Bytes, Bytes | undefined>()
   /** The cache has none of the rows that are in `#active` or `#frozen`. */
   readonly #cache = new RowCache()
   #durable = initialPosition
-  #sliced: SlicedWrite | undefined
-  /** See `PositionRow`. It is also set for as long as a write runs. */
-  #partialUntil = 0
   #cancelLateWrite: (() => void) | undefined
-  /** Copies that wait for a write to end, those that hold back the next one, and that write. */
-  readonly #waitingCopies: ((onBegun: () => void) => void)[] = []
-  #copyCount = 0
-  #heldWrite: (() => void) | undefined
   readonly #listeners = new Set<RedisListener>()
 
   /** Throws `StartError` if the records are corrupt or from a newer version. */
   constructor({ records, create, scheduler, limits, rowsPerSlice }: RedisDbOptions) {
     this.#create = create
     this.#scheduler = scheduler
-    this.#rowsPerSlice = rowsPerSlice ?? rowsPerSliceDefault
+    this.#writer = new FileWriter(scheduler, rowsPerSlice ?? rowsPerSliceDefault)
     this.#writeBack = new WriteBack({
       scheduler,
       limits,
@@ -88,10 +89,13 @@ export class RedisDb {
         count: this.#active.size,
         bytes: Math.max(this.#activeBytes, this.#entryBytes / replayFactor),
       }),
-      write: (at, isRetry, done) => this.#write(at, isRetry, done),
+      write: (at, isRetry, done) => {
+        if (!isRetry) this.#freeze(at)
+        this.#writer.write(at, done)
+      },
       onDurable: at => {
         this.#frozen = new Map()
-        this.#sliced = undefined
+        this.#writer.forgetWrite()
         this.#durable = at
       },
     })
@@ -113,7 +117,7 @@ export class RedisDb {
 
   /** At a start: the index up to which the log must be replayed to complete the file, or 0. */
   get partialUntil(): number {
-    return this.#partialUntil
+    return this.#writer.partialUntil
   }
 
   get isWriteBehind(): boolean {
@@ -153,6 +157,7 @@ export class RedisDb {
     return effects
   }
 
+  /** The CRC-32 of each row that may differ on disk; undefined if it is deleted, or no data. */
   unwrittenRows(): ReadonlyMap<Bytes, number | undefined> {
     const checksums = new Map<Bytes, number | undefined>()
     for (const [key, value] of [...this.#frozen, ...this.#active]) {
@@ -203,16 +208,15 @@ export class RedisDb {
    * Calls `begin` once the file is not half written. No write starts until the copy has its view of
    * the file, and calls `onBegun`.
    */
-  whenWhole(begin: (onBegun: () => void) => void): void {
-    this.#waitingCopies.push(begin)
-    this.#serveCopies()
+  whenWhole(begin: BeginCopy): void {
+    this.#writer.whenWhole(begin)
     // This also repeats a write that has found the disk full.
-    if (this.#waitingCopies.length > 0) this.whenDurable(ignore)
+    if (this.#writer.hasWaitingCopies) this.whenDurable(ignore)
   }
 
   /** For a recovery: takes a half-written file as it is, since the log cannot complete it. */
   acceptPartial(): void {
-    this.#partialUntil = 0
+    this.#writer.assumePartialUntil(0)
   }
 
   /** Sets the applied index: while unused, or when the log is replaced. */
@@ -243,9 +247,9 @@ export class RedisDb {
     this.#frozen = new Map()
     const { position, partialUntil } = decodePosition(records?.get(positionKey))
     this.#durable = position
-    this.#partialUntil = partialUntil
+    this.#writer.assumePartialUntil(partialUntil)
     this.#writeBack.reset(position)
-    this.#serveCopies()
+    this.#writer.serveCopies()
     this.#notify({ type: 'reset' })
   }
 
@@ -291,35 +295,11 @@ export class RedisDb {
     this.#cache.delete(key)
   }
 
-  #write(at: RedisPosition, isRetry: boolean, done: (error: FndError | undefined) => void): void {
-    if (!isRetry) this.#freeze(at)
-    const run = () => {
-      // A file that a crash has left half written stays so until the replay is past that write.
-      const partialUntil = this.#partialUntil > at.index ? this.#partialUntil : 0
-      this.#partialUntil = Math.max(this.#partialUntil, at.index)
-      this.#sliced?.run(error => {
-        if (error === undefined) this.#partialUntil = partialUntil
-        this.#serveCopies()
-        done(error)
-      })
-    }
-    if (this.#copyCount === 0) run()
-    else this.#heldWrite = run
-  }
-
   #freeze(at: RedisPosition): void {
     assert(this.#records !== undefined, 'the records exist once Redis is used')
     this.#frozen = this.#active
     this.#clearActive()
-    const until = Math.max(this.#partialUntil, at.index)
-    this.#sliced = new SlicedWrite({
-      records: this.#records,
-      scheduler: this.#scheduler,
-      changes: this.#frozen,
-      rowsPerSlice: this.#rowsPerSlice,
-      during: encodePosition({ position: this.#durable, partialUntil: until }),
-      after: encodePosition({ position: at, partialUntil: until > at.index ? until : 0 }),
-    })
+    this.#writer.prepare(this.#records, this.#frozen, this.#durable, at)
   }
 
   #clearActive(): void {
@@ -328,19 +308,6 @@ export class RedisDb {
     this.#entryBytes = 0
     this.#cancelLateWrite?.()
     this.#cancelLateWrite = undefined
-  }
-
-  #serveCopies(): void {
-    if (this.#partialUntil > 0) return
-    for (const begin of this.#waitingCopies.splice(0)) {
-      this.#copyCount += 1
-      begin(() => {
-        if (--this.#copyCount > 0) return
-        const run = this.#heldWrite
-        this.#heldWrite = undefined
-        run?.()
-      })
-    }
   }
 }
 
