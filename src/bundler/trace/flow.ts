@@ -1,7 +1,20 @@
 /**
- * Follows values through a project's own modules without running them. The analysis is coarse: it
- * ignores the order of statements, merges all calls of a function and all properties of one name,
- * and lets an array stand for its elements. `Rules` give meaning to what the code does not define.
+ * Answers one question about a project's own modules, without running them: which values can reach
+ * each variable, argument and result? A deploy asks it to learn whether a handler treats its first
+ * argument as a `Request`; see `request-use.ts`.
+ *
+ * This is an abstract interpreter. In place of a real value it has a set of possible ones, each of
+ * which is a function of the project or a label. The caller calls a function with labels of its own
+ * choice, and its `Rules` say which labels an operation yields. For example:
+ *
+ *     export default req => new URL(req.url).pathname
+ *
+ * Called with the label `request`, this asks the rules for the property `url` of `request`, then
+ * for a call of `global URL` with their answer, and then for the property `pathname` of that. The
+ * rules thus see every use of the argument. The sets only grow, so reading ends when none changes.
+ *
+ * The analysis is coarse: it ignores the order of statements, merges all calls of a function and
+ * all properties of one name, and lets an array stand for its elements.
  */
 import { type AnyNode, type CallExpression, type NewExpression, parse } from 'acorn'
 import type { Traced } from './trace.ts'
@@ -29,6 +42,7 @@ export interface Call {
   readonly args: readonly Values[]
 }
 
+/** Each method returns the labels of an operation's result, and may record what it has seen. */
 export interface Rules {
   literal(value: unknown): Values
   property(object: Values, name: string): Values
@@ -50,6 +64,8 @@ type NodeOf<Type> = Extract<AnyNode, { type: Type }>
 const stepsMax = 300_000
 const functionsPerSetMax = 24
 
+const newSet = (): Set<Value> => new Set()
+
 export function functionsIn(values: Values): Scope[] {
   return values.filter(value => typeof value !== 'string')
 }
@@ -57,9 +73,13 @@ export function functionsIn(values: Values): Scope[] {
 export class Flow {
   readonly #sources: Sources
   readonly #rules: Rules
+  /** Modules by their paths, and functions by their nodes. */
   readonly #scopes = new Map<AnyNode | string, Scope>()
+  /** The scopes that were called or imported. No other code is read. */
   readonly #reached = new Set<Scope>()
+  /** What was stored under each name, in any object or as an export of any module. */
   readonly #properties = new Map<string, Set<Value>>()
+  /** Counts the additions to all sets. */
   #changes = 0
   #steps = 0
 
@@ -77,6 +97,7 @@ export class Flow {
     }
   }
 
+  /** Also marks the module as reached. Like `call`, it is complete only in the last round. */
   defaultExport(file: string): Values {
     const code = this.#sources.own.get(file)
     if (code === undefined) return ['package']
@@ -84,6 +105,7 @@ export class Flow {
     return [...this.call([module], []), ...(module.variables.get('exports') ?? [])]
   }
 
+  /** Passes the arguments, and returns the results known so far. `settle` reads the bodies. */
   call(callee: Values, args: readonly Values[]): Values {
     return functionsIn(callee).flatMap(scope => {
       if (!this.#reached.has(scope)) this.#changes += 1
@@ -93,6 +115,7 @@ export class Flow {
     })
   }
 
+  /** A module stands for its default export, so the property `default` is the object itself. */
   property(object: Values, name: string): Values {
     if (name === 'default') return object
     return [...this.#rules.property(object, name), ...this.named(name)]
@@ -104,9 +127,11 @@ export class Flow {
   }
 
   #scope(key: AnyNode | string, make: () => Omit<Scope, 'variables' | 'result'>): Scope {
-    const scope = this.#scopes.get(key) ?? { ...make(), variables: new Map(), result: new Set() }
-    this.#scopes.set(key, scope)
-    return scope
+    return this.#scopes.getOrInsertComputed(key, () => ({
+      ...make(),
+      variables: new Map(),
+      result: new Set(),
+    }))
   }
 
   #add(set: Set<Value>, values: Values): Values {
@@ -120,7 +145,10 @@ export class Flow {
   }
 
   #export(name: string, values: Values, scope: Scope): void {
-    this.#add(name === 'default' ? scope.result : getOrCreateSet(this.#properties, name), values)
+    this.#add(
+      name === 'default' ? scope.result : this.#properties.getOrInsertComputed(name, newSet),
+      values,
+    )
   }
 
   #import(source: AnyNode | undefined, { file }: Scope): Values {
@@ -144,9 +172,10 @@ export class Flow {
     if (computed) this.#extend(object, this.#rules.keyed(this.#read(property, scope)), scope)
   }
 
+  /** Adds the values to the variables or properties that a pattern names, and returns them. */
   #bind(target: AnyNode | null | undefined, values: Values, scope: Scope): Values {
     if (target?.type === 'Identifier')
-      this.#add(getOrCreateSet(scope.variables, target.name), values)
+      this.#add(scope.variables.getOrInsertComputed(target.name, newSet), values)
     else if (target?.type === 'RestElement') this.#bind(target.argument, values, scope)
     else if (target?.type === 'VariableDeclaration') {
       this.#bind(target.declarations[0]?.id, values, scope)
@@ -167,6 +196,7 @@ export class Flow {
     return values
   }
 
+  /** Returns the possible values of a node, and records its assignments and calls. */
   #read(node: AnyNode | null | undefined, scope: Scope): Values {
     if (!node || this.#steps++ > stepsMax) return []
     const read = (one: AnyNode | null | undefined) => this.#read(one, scope)
@@ -258,6 +288,7 @@ export class Flow {
     }
   }
 
+  /** Reads the members of an object or a class. What is spread into it has the name `...`. */
   #fields(members: readonly AnyNode[], scope: Scope): ReadonlyMap<string, Values> {
     const fields = new Map<string, Values>()
     for (const member of members) {
@@ -267,7 +298,7 @@ export class Flow {
       const name = nameOf(member.key)
       const value = this.#read(member.value, scope)
       const values = 'kind' in member && member.kind === 'get' ? this.call(value, []) : value
-      fields.set(name, this.#add(getOrCreateSet(this.#properties, name), values))
+      fields.set(name, this.#add(this.#properties.getOrInsertComputed(name, newSet), values))
     }
     return fields
   }
@@ -310,12 +341,7 @@ function treeOf(code: string): AnyNode | undefined {
   }
 }
 
-function getOrCreateSet(sets: Map<string, Set<Value>>, name: string): Set<Value> {
-  const set = sets.get(name) ?? new Set()
-  sets.set(name, set)
-  return set
-}
-
+/** The nearest scope that has the variable, or else the given one. */
 function ownerOf(name: string, scope: Scope): Scope {
   for (let at: Scope | undefined = scope; at; at = at.outer) if (at.variables.has(name)) return at
   return scope
