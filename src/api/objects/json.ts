@@ -1,5 +1,6 @@
 /** Converts apps, functions and triggers to the JSON of Fn's API, and parses Fn's timestamps. */
 import { parseExact, stringifyExact } from '../../base/parse/json-text.ts'
+import { parseTimestamp } from '../../base/parse/timestamp.ts'
 import { textResponse } from '../../http/server/response.ts'
 import { withoutMarker } from '../../model/network/app-network.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
@@ -25,11 +26,7 @@ export function timeText(ms: number): string {
  */
 export function parseTime(text: string): number | 'absent' | undefined {
   if (text === '') return 0
-  const match = /^(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)$/i.exec(text)
-  if (match === null) return undefined
-  const fraction = (match[3] ?? '').slice(0, 3).padEnd(3, '0')
-  const ms = Date.parse(`${match[1]}T${match[2]}.${fraction}${(match[4] ?? 'Z').toUpperCase()}`)
-  if (Number.isNaN(ms)) return undefined
+  const ms = parseTimestamp(text)
   return ms === zeroTimeMs ? 'absent' : ms
 }
 

@@ -1,5 +1,6 @@
 /** Parses the ends of a time range, as in `--since 2h`. */
 import { parseDuration } from './duration.ts'
+import { parseTimestamp } from './timestamp.ts'
 
 export const timeBoundExamples =
   '2h, 2026-01-31, "2026-01-31 10:00" (UTC) or 2026-01-31T10:00:00+01:00'
@@ -20,12 +21,11 @@ export function parseTimeBound(text: string, nowMs: number): number | undefined 
   // A plain number could be a year, an hour or a Unix time.
   const agoMs = /[a-z]$/.test(text) ? parseDuration(text) : undefined
   if (agoMs !== undefined) return Math.max(nowMs - agoMs, 0)
-  const [, day, time = '00:00', seconds = ':00', fraction = '', zone = 'Z'] =
+  const [, day, time = '00:00', seconds = ':00', fraction = '0', zone = 'Z'] =
     timePattern.exec(withIsoZone(text)) ?? []
-  const ms = Date.parse(`${day}T${time}${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}${zone}`)
-  if (day === undefined || Number.isNaN(ms)) return undefined
-  // `Date.parse` takes 30 February for a day in March.
-  return new Date(day).toISOString().startsWith(day) ? Math.max(ms, 0) : undefined
+  if (day === undefined) return undefined
+  const ms = parseTimestamp(`${day}T${time}${seconds}.${fraction}${zone}`)
+  return ms === undefined ? undefined : Math.max(ms, 0)
 }
 
 const timeOfDayPattern = /^(\d?\d)(:\d\d(?::\d\d)?(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)?)$/

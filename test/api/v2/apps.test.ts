@@ -54,6 +54,7 @@ describe('POST /v2/apps refuses', () => {
       'config keys must not contain an equals sign',
     ],
     ['a number in config', { name: 'n', config: { a: 1 } }, 400, 'Invalid JSON'],
+    ['30 February', { name: 'n', created_at: '2026-02-30T00:00:00Z' }, 400, 'Invalid JSON'],
     ['a time that is none', { name: 'n', created_at: 'yesterday' }, 400, 'Invalid JSON'],
     ['a byte order mark', '\ufeff{"name":"n"}', 400, 'Invalid JSON'],
     [
