@@ -273,7 +273,10 @@ const entities: Readonly<Record<string, string>> = {
   apos: "'",
 }
 
-/** The text of the first such element; empty if there is none. */
+/**
+ * The text of the first such element; empty if there is none. `Bun.XML` would refuse a whole list
+ * for one key with a control character such as `&#x1;`, and an error that is not well-formed.
+ */
 function textIn(xml: string, tag: string): string {
   const [, text = ''] = new RegExp(`<${tag}>([^<]*)</${tag}>`).exec(xml) ?? []
   return text.replace(/&(?:#(x[\da-f]{1,5}|\d{1,6})|(\w+));/gi, (whole, number, name) =>

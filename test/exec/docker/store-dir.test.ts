@@ -14,6 +14,7 @@ const usual = {
 test.each([
   ['the classic store', { hasContainerdStore: false }, {}, '/docker'],
   ["the machine's containerd", {}, {}, '/var/lib/containerd'],
+  ['a broken configuration', {}, { [config]: 'version = = 2' }, '/var/lib/containerd'],
   ['a moved containerd', {}, { [config]: 'version = 2\nroot = "/big"' }, '/big'],
   [
     "a plugin's root",

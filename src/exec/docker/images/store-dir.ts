@@ -16,7 +16,17 @@ export function imageDirOf(
   const usesSystemContainerd =
     facts.containerdSocket?.endsWith(systemSocket) ?? existsSync(join(root, systemSocket))
   if (!facts.hasContainerdStore || facts.isRootless || !usesSystemContainerd) return facts.rootDir
-  const file = join(root, 'etc/containerd/config.toml')
-  const [topLevel = ''] = existsSync(file) ? readFileSync(file, 'utf8').split(/^\s*\[/m) : []
-  return /^\s*root\s*=\s*["']([^"']+)/m.exec(topLevel)?.[1] ?? '/var/lib/containerd'
+  return configuredRoot(join(root, 'etc/containerd/config.toml')) || '/var/lib/containerd'
+}
+
+function configuredRoot(file: string): string | undefined {
+  if (!existsSync(file)) return undefined
+  try {
+    const config = Bun.TOML.parse(readFileSync(file, 'utf8'))
+    return 'root' in config && typeof config.root === 'string' ? config.root : undefined
+  } catch (cause) {
+    // containerd reads the file only when it starts, so it may run while the file is broken.
+    if (cause instanceof SyntaxError) return undefined
+    throw cause
+  }
 }
