@@ -35,10 +35,9 @@ export async function handOff({ fns, failoverNodeFor, prewarm }: HandOffDeps): P
   for (const [id, { running, free }] of targets) {
     const node = failoverNodeFor(id)
     if (node === undefined) continue
-    const list = byNode.get(node) ?? []
+    const list = byNode.getOrInsert(node, [])
     // `running` is one instant, so some of the free slots count too; leftovers of a burst do not.
     list.push({ id, places: running + Math.min(free, running + 2) })
-    byNode.set(node, list)
   }
   await Promise.all(
     [...byNode].map(async ([to, list]) => {

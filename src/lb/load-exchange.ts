@@ -77,8 +77,7 @@ export class LoadExchange {
 
   /** A peer that missed a report gets a full one, since changes are sent only once. */
   #syncPeer(id: number, report: LoadReport | undefined): void {
-    const state = this.#peers.get(id) ?? { isBusy: false, isInSync: false }
-    this.#peers.set(id, state)
+    const state = this.#peers.getOrInsert(id, { isBusy: false, isInSync: false })
     if (state.isBusy) {
       if (report !== undefined) state.isInSync = false
       return

@@ -231,8 +231,7 @@ export class AppNetworks implements Disposable {
       onEmpty: () => this.#updateSoon([appId]),
       onFailure: () => this.#retryLater(),
     }
-    const app = this.#apps.get(appId) ?? new LocalApp(deps, view)
-    this.#apps.set(appId, app)
+    const app = this.#apps.getOrInsertComputed(appId, () => new LocalApp(deps, view))
     app.update(view)
     return app
   }
@@ -330,8 +329,7 @@ export class AppNetworks implements Disposable {
     const { isIsolated, allowFrom } = appNetworkOf(routes.appById(appId) ?? { annotations: {} })
     const labels = [...this.#portElementsOf(appId, isIsolated), ...this.#tunnelLabelsOf(appId)]
     if (labels.length === 0 && !this.#withPorts.has(appId)) return
-    const holder = this.#withPorts.get(appId) ?? { allowFrom: [] }
-    this.#withPorts.set(appId, holder)
+    const holder = this.#withPorts.getOrInsert(appId, { allowFrom: [] })
     if (!Bun.deepEquals(holder.allowFrom, allowFrom)) this.#updateSoon(this.#apps.keys())
     holder.allowFrom = allowFrom
     try {

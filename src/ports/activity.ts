@@ -21,11 +21,11 @@ export class Activity {
 
   /** Watches a connection to the instance at `host`. Use the result in place of `server`. */
   watch(host: string, server: Side): Side {
-    const all = this.#open.get(host) ?? new Set()
+    const all = this.#open.getOrInsert(host, new Set())
     const watched = new WatchedServer(server, this.#clock, () => {
       if (all.delete(watched) && all.size === 0) this.#open.delete(host)
     })
-    this.#open.set(host, all.add(watched))
+    all.add(watched)
     return watched
   }
 

@@ -114,12 +114,10 @@ export class Clients implements Disposable {
   }
 
   #appOf(name: string): AppClients {
-    const app = this.#apps.get(name) ?? {
+    return this.#apps.getOrInsertComputed(name, () => ({
       open: new Map(),
       refused: { limit: 0, unavailable: 0 },
       limitedMs: -Infinity,
-    }
-    this.#apps.set(name, app)
-    return app
+    }))
   }
 }

@@ -296,8 +296,8 @@ export class QueuedCalls {
       })
     }
     const { promise, resolve } = Promise.withResolvers<void>()
-    const waiters = this.#waiters.get(id) ?? new Set()
-    this.#waiters.set(id, waiters.add(resolve))
+    const waiters = this.#waiters.getOrInsert(id, new Set())
+    waiters.add(resolve)
     this.#waiting += 1
     await withTimeout(systemClock, promise, waitMs)
     this.#waiting -= 1

@@ -90,13 +90,11 @@ export class Retries {
   }
 
   #historyOf(name: string): History {
-    const history = this.#byName.get(name) ?? {
+    return this.#byName.getOrInsertComputed(name, () => ({
       signs: new Set(),
       failedMs: [],
       hasSecondTry: false,
-    }
-    this.#byName.set(name, history)
-    return history
+    }))
   }
 }
 

@@ -40,8 +40,7 @@ export class DnsWatch {
   }
 
   async #readNew(name: string, nowMs: number): Promise<boolean> {
-    const watched = this.#byName.get(name) ?? { seen: new Set(), dueMs: 0 }
-    this.#byName.set(name, watched)
+    const watched = this.#byName.getOrInsertComputed(name, () => ({ seen: new Set(), dueMs: 0 }))
     watched.dueMs = nowMs + intervalMs
     const { seen } = watched
     if (seen.size >= variantsMax) return false

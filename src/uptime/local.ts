@@ -54,8 +54,7 @@ export class LocalServices {
     const { store, clock } = this.#deps.cluster
     const { fnId } = event.spec
     if (store.routes.fnById(fnId) === undefined) return
-    const history = this.#histories.get(fnId) ?? new InstanceHistory()
-    this.#histories.set(fnId, history)
+    const history = this.#histories.getOrInsertComputed(fnId, () => new InstanceHistory())
     history.record(event, clock.monotonicMs())
     if (event.kind === 'finished' && event.isLast)
       contain({ operation: 'recording a finish' }, () => storeFinish(this.#deps, event.spec))
@@ -93,8 +92,7 @@ export class LocalServices {
     const error = this.#failedTrials.take({ app: app.name, name: fn.name, image: fn.image })
     if (error === undefined) return
     const { key } = exec.specs.of(route)
-    const history = this.#histories.get(fn.id) ?? new InstanceHistory()
-    this.#histories.set(fn.id, history)
+    const history = this.#histories.getOrInsertComputed(fn.id, () => new InstanceHistory())
     history.recordFailedTrial(key, error, cluster.clock.monotonicMs())
     this.#unstartedKeys.set(fn.id, key)
   }

@@ -116,13 +116,12 @@ export class StartResults {
     if (isTried || route === undefined) return
     // A rollout repeats a start that fnd has cancelled.
     if (event.kind === 'start-failed' && event.isCancelled && route.rollout !== undefined) return
-    const last = this.#last.get(fnId) ?? {}
+    const last = this.#last.getOrInsert(fnId, {})
     const ended = { key, atMs: performance.now() }
     if (event.kind === 'ready')
       last.ready = { ...ended, status: event.status, portChoice: event.portChoice }
     if (event.kind === 'start-failed' && isFinal(event.error))
       last.failed = { ...ended, error: event.error }
-    this.#last.set(fnId, last)
   }
 
   /** Undefined if no start is to be awaited. Rejects with `FndError` if the start fails. */

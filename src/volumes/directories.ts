@@ -181,8 +181,10 @@ export class Directories implements Disposable {
   }
 
   async stage(id: string, snapshot: StoredSnapshot): Promise<void> {
-    const staged = this.#staged.get(id) ?? { dir: this.#newScratchDir(), verified: new Set() }
-    this.#staged.set(id, staged)
+    const staged = this.#staged.getOrInsertComputed(id, () => ({
+      dir: this.#newScratchDir(),
+      verified: new Set(),
+    }))
     await this.#prepareEpochDir(staged.dir)
     await this.#checkOut(snapshot, staged, { isDurable: true })
   }

@@ -187,9 +187,7 @@ export class VolumeGate {
   }
 
   #admissionOf(user: string): Admission {
-    const admission = this.#admissions.get(user) ?? { closings: 0, writers: new Map() }
-    this.#admissions.set(user, admission)
-    return admission
+    return this.#admissions.getOrInsertComputed(user, () => ({ closings: 0, writers: new Map() }))
   }
 }
 

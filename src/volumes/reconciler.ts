@@ -136,8 +136,7 @@ export class VolumeReconciler implements Disposable {
       nowMs - readBarrier.confirmedMs > renewEveryMs && own.some(({ lease }) => lease !== 'off')
     if (own.length > 0 && (!hasCaughtUp || isLeaseDue || this.isInDoubt)) void this.#reads.run()
     for (const volume of hasCaughtUp ? own : []) {
-      const home = this.homes.get(volume.name) ?? new Home(this.#deps, volume)
-      this.homes.set(volume.name, home)
+      const home = this.homes.getOrInsertComputed(volume.name, () => new Home(this.#deps, volume))
       contain({ operation: 'keeping a volume' }, () => home.advance())
     }
     if (store.member.lead !== nodeId) return this.#seen.clear()

@@ -78,8 +78,7 @@ export class FunctionUsers implements VolumeUsers {
 
   snapshotTimesOf(name: string): readonly SnapshotTimes[] | undefined {
     const members = this.members.of(name)
-    if (!this.#times.has(members)) this.#times.set(members, snapshotTimesOf(members))
-    return this.#times.get(members)
+    return this.#times.getOrInsertComputed(members, snapshotTimesOf)
   }
 
   stopGroupsOf(name: string, users: readonly string[]): string[][] {

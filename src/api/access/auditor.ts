@@ -67,8 +67,11 @@ export class Auditor {
     const { state, clock, log } = this.#deps
     if (identity.token === undefined) return
     const nowMs = clock.monotonicMs()
-    const window = this.#refusals.get(identity.token) ?? { startMs: nowMs, count: 0, omitted: 0 }
-    this.#refusals.set(identity.token, window)
+    const window = this.#refusals.getOrInsert(identity.token, {
+      startMs: nowMs,
+      count: 0,
+      omitted: 0,
+    })
     if (nowMs - window.startMs >= refusalWindowMs)
       Object.assign(window, { startMs: nowMs, count: 0 })
     if (window.count === refusalsMax) {

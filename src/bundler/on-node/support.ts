@@ -59,7 +59,7 @@ function importsByFileOf({ resolved }: Traced): ReadonlyMap<string, Imports> {
   const all = new Map<string, Map<string, string>>()
   for (const [key, found] of resolved) {
     const [from = '', specifier = ''] = key.split('\0')
-    all.set(from, (all.get(from) ?? new Map()).set(specifier, found))
+    all.getOrInsert(from, new Map()).set(specifier, found)
   }
   return all
 }

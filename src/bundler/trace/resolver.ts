@@ -69,11 +69,9 @@ export class ImportResolver {
       // A query string forces a new module instance, and is not part of the file name.
       const name = specifier.replace(/^([./].*)\?.*$/, '$1')
       if (!isRequire) return Bun.resolveSync(name, dir)
-      let require = this.#requires.get(dir)
-      if (require === undefined) {
-        require = createRequire(join(dir, 'x.js'))
-        this.#requires.set(dir, require)
-      }
+      const require = this.#requires.getOrInsertComputed(dir, () =>
+        createRequire(join(dir, 'x.js')),
+      )
       return require.resolve(name)
     } catch {
       return undefined

@@ -52,8 +52,7 @@ export function showStartsDuring<T>(
     for (const start of await listStarts(client, app)) {
       const { fn, output, awaited_port: awaited, open_ports: open } = start
       const line = printable(`${app}/${fn}: ${start.reason}`)
-      const filter = filters.get(fn) ?? new ReasonFilter()
-      filters.set(fn, filter)
+      const filter = filters.getOrInsertComputed(fn, () => new ReasonFilter())
       if (!filter.passes(start.reason, start.age_ms)) continue
       terminal.note(reportOf({ reason: output ? `${line}; the check printed:` : line, output }))
       const isElsewhere = awaited !== undefined && open.length > 0 && !open.includes(awaited)

@@ -254,8 +254,8 @@ export class NodeMemory {
 
   #open(meter: Meter, release: () => void): Reservation {
     const { fnId } = meter.spec
-    const siblings = this.#byFn.get(fnId) ?? new Set()
-    this.#byFn.set(fnId, siblings.add(meter))
+    const siblings = this.#byFn.getOrInsert(fnId, new Set())
+    siblings.add(meter)
     return {
       get isRevoked() {
         return meter.isEnded

@@ -150,8 +150,7 @@ export class ServiceRecords implements Disposable {
 
   #memoryOf(spec: FnSpec): Memory {
     const key = memoryKeyOf(spec)
-    const memory = this.#memories.get(key) ?? { history: {} }
-    this.#memories.set(key, memory)
+    const memory = this.#memories.getOrInsert(key, { history: {} })
     const [oldest = ''] = this.#memories.keys()
     if (this.#memories.size > memoriesMax) this.#memories.delete(oldest)
     return memory

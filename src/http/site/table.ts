@@ -128,9 +128,7 @@ export class RuleTable<R extends Rule> {
       if (this.all.length - this.#patterns.length >= exactRulesMax) {
         return `there can be ${exactRulesMax} rules for exact paths`
       }
-      const same = this.#exact.get(path) ?? []
-      same.push(rule)
-      this.#exact.set(path, same)
+      this.#exact.getOrInsert(path, []).push(rule)
     } else if (this.#patterns.length < patternRulesMax) this.#patterns.push(rule)
     else return `there can be ${patternRulesMax} rules with * or a placeholder`
     this.all.push(rule)

@@ -39,8 +39,7 @@ export class Table<SetName extends string> implements Disposable {
   assign(holder: object, elements: readonly Element<SetName>[]): void {
     if (this.#isClosed) return
     const wanted = new Map(elements.map(one => [[one.set, ...one.key].join(' '), one]))
-    const held = this.#held.get(holder) ?? new Set()
-    this.#held.set(holder, held)
+    const held = this.#held.getOrInsert(holder, new Set())
     for (const id of new Set([...wanted.keys(), ...held])) {
       this.#put(holder, id, wanted.get(id))
       if (wanted.has(id)) held.add(id)

@@ -128,9 +128,7 @@ export class Segments {
 
   #fnOf({ appId, fnId }: Pick<LogSource, 'appId' | 'fnId'>): FnSegments {
     const prefix = `${appId}.${fnId}`
-    const fn = this.#fns.get(prefix) ?? { prefix, segments: [], open: undefined, costBytes: 0 }
-    this.#fns.set(prefix, fn)
-    return fn
+    return this.#fns.getOrInsert(prefix, { prefix, segments: [], open: undefined, costBytes: 0 })
   }
 
   #add(segment: Segment): Segment {

@@ -110,8 +110,7 @@ function takeOverPaths(app: string, wanted: WantedVolumes, places: Map<string, P
   const who = `${app}/${wanted.service}`
   for (const { name, formerPath: dir } of wanted.mounts) {
     if (dir === undefined) continue
-    const place = places.get(name) ?? { volume: wanted.service, dir }
-    places.set(name, place)
+    const place = places.getOrInsert(name, { volume: wanted.service, dir })
     if (place.volume === wanted.service && place.dir === dir) continue
     const other = `${app}/${place.volume}`
     throw refusal(

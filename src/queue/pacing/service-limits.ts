@@ -35,9 +35,7 @@ export class ServiceLimits {
   of(route: FnRoute): ServiceLimit | undefined {
     if (!this.#deps.specOf(route).mayOverbook) return undefined
     if (policyOf(route.fn.annotations).hasOwnRunningMax) return undefined
-    const limit = this.#limits.get(route) ?? new ServiceLimit()
-    this.#limits.set(route, limit)
-    return limit
+    return this.#limits.getOrInsertComputed(route, () => new ServiceLimit())
   }
 
   mayAdmit(route: FnRoute, { admitted, pending }: Counts, load: FnLoad | undefined): boolean {

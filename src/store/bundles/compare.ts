@@ -87,7 +87,7 @@ export class Comparison {
       const namesIn = (at: number) => unlessDamaged(() => readdirSync(`${layers[at]}/${prefix}`))
       const holders = new Map<string, number[]>()
       for (const at of indexes) {
-        for (const name of namesIn(at) ?? []) holders.set(name, [...(holders.get(name) ?? []), at])
+        for (const name of namesIn(at) ?? []) holders.getOrInsert(name, []).push(at)
       }
       for (const [name, all] of holders) {
         const [top = 0] = all

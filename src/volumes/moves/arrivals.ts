@@ -97,8 +97,6 @@ export class Arrivals {
   }
 
   #arrivalOf(id: string): Arrival {
-    const arrival = this.#all.get(id) ?? { lock: new Serial() }
-    this.#all.set(id, arrival)
-    return arrival
+    return this.#all.getOrInsertComputed(id, () => ({ lock: new Serial() }))
   }
 }

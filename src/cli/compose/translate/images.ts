@@ -21,8 +21,7 @@ export function imagesOf(stack: Stack): Map<string, ImageSource> {
     if (fields === undefined) continue
     const recipe = service.textOf('build', 'dockerfile_inline')
     const inputs = JSON.stringify([fields, recipe])
-    const source = byInputs.get(inputs) ?? { fields, build: { name, recipe } }
-    byInputs.set(inputs, source)
+    const source = byInputs.getOrInsert(inputs, { fields, build: { name, recipe } })
     byTag.set(tagOf(service) ?? `${stack.name}-${name}`, source)
     sources.set(name, source)
   }

@@ -63,8 +63,7 @@ export class PullProgress {
   update(message: PullMessage): void {
     const { id, status = '', progressDetail } = message
     if (id === undefined || !layerStates.has(status)) return
-    const layer = this.#layers.get(id) ?? { bytes: 0, bytesDone: 0, isDone: false }
-    this.#layers.set(id, layer)
+    const layer = this.#layers.getOrInsert(id, { bytes: 0, bytesDone: 0, isDone: false })
     // Extraction counts from zero again, so only the download is tracked.
     if (status === 'Downloading' && progressDetail?.current !== undefined) {
       // Behind some proxies, a registry's response has no length.

@@ -44,9 +44,9 @@ export class ContainerWeights implements Disposable {
 
   add(appId: string): Weight {
     this.#timer ??= every(systemClock, 'container weights', rebalanceMs, () => this.rebalance())
-    const members = this.#apps.get(appId) ?? new Set()
+    const members = this.#apps.getOrInsert(appId, new Set())
     const member: Member = { shares: 0 }
-    this.#apps.set(appId, members.add(member))
+    members.add(member)
     member.shares = fairShares(members)
     return {
       shares: member.shares,

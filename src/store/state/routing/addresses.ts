@@ -55,8 +55,7 @@ export class Addresses {
       const { redirectTo } = host
       treeOf(this.#hosts, host.name).add(host.pattern, { ...candidate, redirectTo })
       if (redirectTo !== undefined) treeOf(this.#redirects, host.name).add(host.pattern, candidate)
-      const triggers = this.#hostTriggers.get(host.name) ?? new Map()
-      this.#hostTriggers.set(host.name, triggers.set(trigger.id, trigger))
+      this.#hostTriggers.getOrInsert(host.name, new Map()).set(trigger.id, trigger)
     }
     const pattern = patternIn(trigger, methods)
     if (pattern !== undefined) return treeOf(this.#patterns, trigger.appId).add(pattern, candidate)
