@@ -1,6 +1,8 @@
 import { CliError } from '../base/cli-error.ts'
 import { parseExact, stringifyExact, tryParseJson } from '../base/parse/json-text.ts'
 import { readJsonLines } from '../base/streams/json-lines.ts'
+import { systemClock } from '../base/time/clock.ts'
+import { pollUntil } from '../base/time/wait.ts'
 import type { ClientConfig } from '../config/config.ts'
 import {
   clusterVersionHeader,
@@ -224,13 +226,14 @@ export class FndClient {
 
   /** Returns the cluster's version. Throws `CliError` unless the server is a recent enough fnd. */
   async #identify(request: Request): Promise<number> {
-    const deadlineMs = performance.now() + raiseMsMax
-    for (;;) {
-      const version = await this.#probe(request)
-      if (version >= floor.commandVersion) return version
-      if (performance.now() > deadlineMs) throw tooOldError(this.url)
-      await Bun.sleep(raisePollMs)
+    let version = 0
+    const isSupported = async () => {
+      version = await this.#probe(request)
+      return version >= floor.commandVersion
     }
+    const options = { pollMs: raisePollMs, timeoutMs: raiseMsMax }
+    if (!(await pollUntil(systemClock, isSupported, options))) throw tooOldError(this.url)
+    return version
   }
 
   async #probe({ signal }: Request): Promise<number> {

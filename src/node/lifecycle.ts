@@ -246,7 +246,7 @@ export class NodeLifecycle {
   }
 
   /** Ends streams at each poll, because their clients reconnect for as long as they can. */
-  #pollUntil(isMet: () => boolean, timeoutMs: number): Promise<void> {
+  #pollUntil(isMet: () => boolean, timeoutMs: number): Promise<boolean> {
     const { balancing, runner } = this.#deps
     balancing.webSockets.close()
     const poll = (): boolean => {

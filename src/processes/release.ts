@@ -181,7 +181,7 @@ async function waitForScheduled({ scheduled }: RunDeps, { fn }: FnRoute, writer:
   writer.write({ event: 'output', text: `fnd: ${commandWaitText(callId)}\n` })
   const isOver = () => writer.signal.aborted || scheduled?.callOf(fn.id) === undefined
   // Each command has a timeout of its own.
-  await pollUntil(systemClock, isOver, { pollMs: retryMs, timeoutMs: Infinity })
+  await pollUntil(systemClock, isOver, { pollMs: retryMs })
   return held
 }
 

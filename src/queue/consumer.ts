@@ -9,6 +9,7 @@ import { asFndError, contain, reportFault, type Unit, unitOfRoute } from '../bas
 import type { Logger } from '../base/log.ts'
 import { SingleFlight } from '../base/serial.ts'
 import { systemClock } from '../base/time/clock.ts'
+import { pollUntil } from '../base/time/wait.ts'
 import { lostAfterMs } from '../cluster/lost-nodes.ts'
 import type { ReadConsistency } from '../cluster/read-consistency.ts'
 import type { QueueStrain } from '../lb/autoscale/usage.ts'
@@ -156,8 +157,8 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
 
   /** Gives the last reports time to reach a leader, so that those calls do not run again. */
   async [Symbol.asyncDispose](): Promise<void> {
-    const deadlineMs = performance.now() + lastReportsMs
-    while (this.#held.size > 0 && performance.now() < deadlineMs) await Bun.sleep(10)
+    const areReported = () => this.#held.size === 0
+    await pollUntil(systemClock, areReported, { pollMs: 10, timeoutMs: lastReportsMs })
     this.#isClosed = true
     for (const id of this.#held.keys()) this.#stop(id)
   }

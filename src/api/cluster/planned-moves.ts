@@ -1,6 +1,8 @@
 /** Lets a request that moves volumes wait for running commands, and for replica groups. */
 
 import { FndError } from '../../base/errors.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import { holdConnection } from '../../http/server/request.ts'
 import { notice, waitedHeader } from '../../model/warnings/notices.ts'
 import { type CommandGate, moveWaitMsMax } from '../../processes/moves/command-gate.ts'
@@ -65,9 +67,12 @@ async function waitForMembers(
   timeoutMs: number,
   signal: AbortSignal,
 ): Promise<string[]> {
-  for (const untilMs = performance.now() + timeoutMs; ; await Bun.sleep(pollMs)) {
-    const awaited = await groups.awaitedByDrainOf(node)
+  let awaited: string[] = []
+  const isOver = async () => {
+    awaited = await groups.awaitedByDrainOf(node)
     if (signal.aborted) throw new FndError('client-gone')
-    if (awaited.length === 0 || performance.now() >= untilMs) return awaited
+    return awaited.length === 0
   }
+  await pollUntil(systemClock, isOver, { pollMs, timeoutMs })
+  return awaited
 }

@@ -35,14 +35,19 @@ export async function resolvesWithin(
   return (await withTimeout(clock, done, ms)) ?? false
 }
 
-/** Resolves when `isMet` holds, or after the timeout. */
+/** Resolves with true when `isMet` holds, or with false if it still does not after the timeout. */
 export async function pollUntil(
   clock: TimerClock,
-  isMet: () => boolean,
-  { pollMs, timeoutMs }: { readonly pollMs: number; readonly timeoutMs: number },
-): Promise<void> {
+  isMet: () => boolean | Promise<boolean>,
+  { pollMs, timeoutMs = Infinity }: { readonly pollMs: number; readonly timeoutMs?: number },
+): Promise<boolean> {
   const deadlineMs = clock.monotonicMs() + timeoutMs
-  while (!isMet() && clock.monotonicMs() < deadlineMs) await sleep(clock, pollMs)
+  for (; ; await sleep(clock, pollMs)) {
+    const result = isMet()
+    // After a synchronous check, the timer starts before anything else can advance the clock.
+    if (typeof result === 'boolean' ? result : await result) return true
+    if (clock.monotonicMs() >= deadlineMs) return false
+  }
 }
 
 /** Resolves when the signal fires. */

@@ -7,6 +7,8 @@
 import { X509Certificate } from 'node:crypto'
 import type { Socket, TCPSocketListener, TLSOptions } from 'bun'
 import { reportFault } from '../../base/faults.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import { free } from '../../http/relay.ts'
 import type { NodeId } from '../../raft/core/types.ts'
 import { FrameReader, frameKinds, type OnFrame } from './frames.ts'
@@ -346,8 +348,7 @@ export class PeerListener {
   async close(graceMs: number): Promise<void> {
     this.#listener.stop()
     for (const link of this.#links) link.close()
-    const deadlineMs = performance.now() + graceMs
-    while (this.#links.size > 0 && performance.now() < deadlineMs) await Bun.sleep(5)
+    await pollUntil(systemClock, () => this.#links.size === 0, { pollMs: 5, timeoutMs: graceMs })
   }
 
   stop(): void {

@@ -8,6 +8,8 @@ import { constants, networkInterfaces } from 'node:os'
 import { getSystemErrorName } from 'node:util'
 import { StartError } from '../../base/errors.ts'
 import { backoffMs } from '../../base/time/backoff.ts'
+import { systemClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import { addressBytes, type VirtualAddress, type VirtualIpConfig } from '../../config/virtual-ip.ts'
 import {
   AF_NETLINK,
@@ -149,15 +151,13 @@ export class InterfaceDriver implements AddressDriver {
       )
     }
     // After a crash the address is still there for a moment, and must not be taken for the node's.
-    const endMs = performance.now() + this.#lifetimeS * 1000 + expirySlackMs
-    while (ownAddresses().some(({ bytes }) => bytes.equals(address.bytes))) {
-      if (performance.now() > endMs) {
-        throw new StartError(
-          `--virtual-ip: this machine already has the address ${address.host}. Choose an unused ` +
-            'address, or remove this one from the network configuration: fnd adds it by itself.',
-        )
-      }
-      await Bun.sleep(50)
+    const timeoutMs = this.#lifetimeS * 1000 + expirySlackMs
+    const isGone = () => !ownAddresses().some(({ bytes }) => bytes.equals(address.bytes))
+    if (!(await pollUntil(systemClock, isGone, { pollMs: 50, timeoutMs }))) {
+      throw new StartError(
+        `--virtual-ip: this machine already has the address ${address.host}. Choose an unused ` +
+          'address, or remove this one from the network configuration: fnd adds it by itself.',
+      )
     }
     // Removing an address that is not there shows whether changes are permitted.
     const result = this.#change(binding, 0)

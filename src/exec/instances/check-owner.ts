@@ -1,5 +1,6 @@
 /** Connects the checks of a running instance to the pool and to the instance's calls. */
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, systemClock } from '../../base/time/clock.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import type { ActiveCall, RunningInstance } from '../calls/active-call.ts'
 import type { FnSpec, TcpPorts } from '../driver.ts'
 import type { InstanceEventBody } from '../observers.ts'
@@ -41,7 +42,8 @@ export function checkOwnerOf(running: RunningInstance, deps: CheckOwnerDeps): Ch
       if (instance === null) return
       running.isUnfit = true
       owner.changePool(() => pool.cordon(id, nowMs()), spec)
-      while (owner.calls().some(call => call.slot === id)) await Bun.sleep(finishPollMs)
+      const isIdle = () => !owner.calls().some(call => call.slot === id)
+      await pollUntil(systemClock, isIdle, { pollMs: finishPollMs })
       if (instance.tcp !== undefined && deps.isRunning())
         await options.finishRequests?.(spec, instance.tcp, deps.overdue)
     },

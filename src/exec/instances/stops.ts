@@ -5,7 +5,7 @@
  */
 
 import { systemClock } from '../../base/time/clock.ts'
-import { withTimeout } from '../../base/time/wait.ts'
+import { pollUntil, withTimeout } from '../../base/time/wait.ts'
 import { stopTimeoutMsOf } from '../../model/settings/settings.ts'
 import type { RunningInstance } from '../calls/active-call.ts'
 import type { FnSpec, Instance } from '../driver.ts'
@@ -174,10 +174,9 @@ class Stop {
 
   async #waitForBackgroundWork(): Promise<void> {
     const startMs = performance.now()
-    const untilMs = startMs + Math.max(backgroundMsMin, this.#graceMs, this.spec.timeoutMs)
-    while (this.hasBackgroundWork && !this.isHurried && performance.now() < untilMs) {
-      await Bun.sleep(backgroundPollMs)
-    }
+    const timeoutMs = Math.max(backgroundMsMin, this.#graceMs, this.spec.timeoutMs)
+    const isOver = () => !this.hasBackgroundWork || this.isHurried
+    await pollUntil(systemClock, isOver, { pollMs: backgroundPollMs, timeoutMs })
     const tasks = this.#backgroundTasks
     const afterMs = performance.now() - startMs
     if (tasks > 0) this.#report(afterMs, tasks)

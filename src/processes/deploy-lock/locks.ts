@@ -181,7 +181,7 @@ export class DeployLocks {
     if (this.#cluster.state.deployLock(app)?.id !== id) throw new FndError('deploy-lock-lost')
   }
 
-  #waitForChange(
+  async #waitForChange(
     app: string,
     id: string | undefined,
     timeoutMs: number,
@@ -189,6 +189,6 @@ export class DeployLocks {
   ): Promise<void> {
     const { state, clock } = this.#cluster
     const isOver = (): boolean => signal.aborted || state.deployLock(app)?.id !== id
-    return pollUntil(clock, isOver, { pollMs: 25, timeoutMs })
+    await pollUntil(clock, isOver, { pollMs: 25, timeoutMs })
   }
 }

@@ -1,7 +1,7 @@
 /** Finds out how the members of replica groups are doing, for everything that would stop one. */
 
 import { Serial } from '../../base/serial.ts'
-import { sleep } from '../../base/time/wait.ts'
+import { pollUntil } from '../../base/time/wait.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
 import { hasBegun } from '../../model/deploys/rollout.ts'
 import type { Fn } from '../../model/objects.ts'
@@ -81,11 +81,11 @@ export class ReplicaGroups {
   async waitForOthers(volume: string, users: readonly FnRoute[]): Promise<void> {
     if (this.routesWith(users).length === 0) return
     const { clock, readBarrier } = this.#deps.cluster
-    for (const untilMs = clock.monotonicMs() + rolloutMsMax; clock.monotonicMs() < untilMs;) {
+    const isOver = async () => {
       await readBarrier.linearize()
-      if (awaitedByPause(await this.read(users), volume).length === 0) return
-      await sleep(clock, pollMs)
+      return awaitedByPause(await this.read(users), volume).length === 0
     }
+    await pollUntil(clock, isOver, { pollMs, timeoutMs: rolloutMsMax })
   }
 
   /** The members, as `app/name`, that must be up before the node's own members may stop. */

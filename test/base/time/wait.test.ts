@@ -1,8 +1,8 @@
 import { afterEach, expect, jest, test } from 'bun:test'
 import { Serial, SingleFlight } from '../../../src/base/serial.ts'
 import { backoffMs } from '../../../src/base/time/backoff.ts'
-import { systemClock } from '../../../src/base/time/clock.ts'
-import { nextTurn, resolvesWithin, withTimeout } from '../../../src/base/time/wait.ts'
+import { systemClock, type TimerClock } from '../../../src/base/time/clock.ts'
+import { nextTurn, pollUntil, resolvesWithin, withTimeout } from '../../../src/base/time/wait.ts'
 
 afterEach(() => void jest.useRealTimers())
 
@@ -15,6 +15,39 @@ test('withTimeout settles like the work or gives up, and leaves no timer', async
   const late = resolvesWithin(systemClock, new Promise(() => {}), 100)
   jest.advanceTimersByTime(100)
   expect(await late).toBe(false)
+})
+
+/** Its timers fire at once, and move its time. */
+function hurriedClock(): TimerClock {
+  let nowMs = 0
+  return {
+    ...systemClock,
+    monotonicMs: () => nowMs,
+    after(delayMs, run) {
+      nowMs += delayMs
+      return systemClock.after(0, run)
+    },
+  }
+}
+
+test.each([
+  ['holds at once', 0, 25, [true, 0]],
+  ['holds later', 20, 25, [true, 20]],
+  ['holds at the last check', 30, 25, [true, 30]],
+  ['holds too late', 40, 25, [false, 30]],
+  ['has no time limit', 40, undefined, [true, 40]],
+])('pollUntil with a condition that %s', async (_, metMs, timeoutMs, expected) => {
+  for (const wrap of [(isMet: boolean) => isMet, async (isMet: boolean) => isMet]) {
+    const clock = hurriedClock()
+    const options = { pollMs: 10, ...(timeoutMs !== undefined && { timeoutMs }) }
+    const isMet = await pollUntil(clock, () => wrap(clock.monotonicMs() >= metMs), options)
+    expect([isMet, clock.monotonicMs()]).toEqual(expected)
+  }
+})
+
+test('pollUntil rejects if its condition does', async () => {
+  const polling = pollUntil(systemClock, () => Promise.reject(new Error('no')), { pollMs: 10 })
+  await expect(polling).rejects.toThrow('no')
 })
 
 test('a backoff doubles up to its limit, and one of 0 stays 0', () => {

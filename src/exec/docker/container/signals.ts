@@ -1,5 +1,7 @@
 /** Gets a signal to a container: through its daemon, past a shell, or without the daemon. */
 import type { Container as Handle } from 'dockerode'
+import { systemClock } from '../../../base/time/clock.ts'
+import { pollUntil } from '../../../base/time/wait.ts'
 import { isSystemError } from '../../../linux/errors.ts'
 import { DockerError } from '../daemon/engine.ts'
 import { isInContainer } from '../resources/usage.ts'
@@ -42,7 +44,8 @@ export async function stopBehindShell(
       target.note(`fnd: cannot pass ${signal} on to the programs of the shell: ${cause.message}\n`)
     return 0
   }
-  while (performance.now() - startMs < graceMs && isWaiting()) await Bun.sleep(shellPollMs)
+  const timeoutMs = startMs + graceMs - performance.now()
+  await pollUntil(systemClock, () => !isWaiting(), { pollMs: shellPollMs, timeoutMs })
   return performance.now() - startMs
 }
 

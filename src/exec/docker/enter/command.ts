@@ -1,6 +1,6 @@
 /** One command in a running container, from its start until its processes are gone. */
 import { systemClock } from '../../../base/time/clock.ts'
-import { resolvesWithin, withTimeout } from '../../../base/time/wait.ts'
+import { pollUntil, resolvesWithin, withTimeout } from '../../../base/time/wait.ts'
 import type { OutputReceiver } from '../../process/child.ts'
 import type { CommandInput } from '../../process/stdio.ts'
 import { isOperational } from '../daemon/failures.ts'
@@ -108,7 +108,8 @@ export class EnteredCommand {
     const note = (text: string) => onOutput('stderr', Buffer.from(`fnd: ${text}\n`))
     if (end.kind === 'exit' && awaitsBackground && (await this.#hasBackground())) {
       await note('waiting for the background processes of the command')
-      while (await this.#hasBackground()) await Bun.sleep(backgroundPollMs)
+      const haveExited = async () => !(await this.#hasBackground())
+      await pollUntil(systemClock, haveExited, { pollMs: backgroundPollMs })
       if (this.#spawner.container.exit !== undefined) return { kind: 'container-stopped' }
     } else if ((await this.#stopProcesses(backgroundGraceMs)) && end.kind === 'exit') {
       if (!awaitsBackground) await note('stopped the background processes of the command')

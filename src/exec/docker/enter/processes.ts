@@ -6,7 +6,7 @@
 import { readFile } from 'node:fs/promises'
 import { FndError } from '../../../base/errors.ts'
 import { systemClock } from '../../../base/time/clock.ts'
-import { withTimeout } from '../../../base/time/wait.ts'
+import { pollUntil, withTimeout } from '../../../base/time/wait.ts'
 import { isSystemError } from '../../../linux/errors.ts'
 import type { Container } from '../container/container.ts'
 import { containerPids } from '../resources/usage.ts'
@@ -62,12 +62,9 @@ export class CommandProcesses {
 
   /** Returns whether processes are left at the timeout. */
   async #repeatWhileRunning(signals: readonly Signal[], timeoutMs: number): Promise<boolean> {
-    const untilMs = performance.now() + timeoutMs
-    while (await this.#signal(signals)) {
-      if (performance.now() >= untilMs) return true
-      await Bun.sleep(this.#isFromHost ? pollMs.host : pollMs.inside)
-    }
-    return false
+    const haveExited = async () => !(await this.#signal(signals))
+    const options = { pollMs: this.#isFromHost ? pollMs.host : pollMs.inside, timeoutMs }
+    return !(await pollUntil(systemClock, haveExited, options))
   }
 
   async #signal(signals: readonly Signal[]): Promise<boolean> {

@@ -25,9 +25,9 @@ export function whyNetworksAreClosed({ host, iofsDockerDir }: DockerConfig): str
 }
 
 /** Docker reports a start while the process is still `runc init`, before it becomes the holder. */
-export function waitForHolder(pid: number): Promise<void> {
+export async function waitForHolder(pid: number): Promise<void> {
   const isSettled = () => isHolder(pid) || !existsSync(`/proc/${pid}`)
-  return pollUntil(systemClock, isSettled, { pollMs: 5, timeoutMs: holderStartMsMax })
+  await pollUntil(systemClock, isSettled, { pollMs: 5, timeoutMs: holderStartMsMax })
 }
 
 /**
