@@ -1,6 +1,6 @@
 import { expect, test } from 'bun:test'
-import { CliError } from '../../src/base/cli-error.ts'
-import { outlastOutage } from '../../src/cli/checks/outage.ts'
+import { CliError } from '../../../src/base/cli-error.ts'
+import { outlastOutage } from '../../../src/cli/checks/outage.ts'
 
 const outage = new CliError('unreachable', 'the server is down')
 
