@@ -29,6 +29,20 @@ test('the setting needs no deploy, outlasts one, and follows a rollback', async 
   expect(await runtimeOf(user, 'switch/a')).toBe('node')
 })
 
+test.each([
+  ['node', 'embedded'],
+  ['embedded', 'node'],
+])('an idle function that starts only on %s is not switched to %s', async (own, other) => {
+  const test = `${own === 'node' ? '' : '!'}process.versions.bun`
+  const code = `if (${test}) throw new Error('wrong runtime')\n${names}`
+  using user = new InProcessWorkspace(fnd, { 'a.ts': code })
+  await user.ok(`deploy a.ts --app only-${own} --runtime ${own} --no-check`)
+  expect(await user.fails(`fns update only-${own}/a --runtime ${other}`)).toMatch(
+    /^1 .*wrong runtime/s,
+  )
+  expect(await runtimeOf(user, `only-${own}/a`)).toBe(own)
+})
+
 test('code that needs Bun is refused for Node, on every route', async () => {
   using user = new InProcessWorkspace(fnd, { 'a.ts': needsBun, 'b.ts': names })
   const refusal = /a cannot run on Node, which lacks Bun\.version in a\.ts/

@@ -1,6 +1,9 @@
 import { FndError } from '../../base/errors.ts'
+import type { TryStart } from '../../exec/instances/trial.ts'
+import { holdConnection } from '../../http/server/request.ts'
 import { idFrom } from '../../http/url.ts'
-import type { Annotations, App } from '../../model/objects.ts'
+import { asksForNode } from '../../model/manifests/on-node.ts'
+import type { Annotations, App, Fn } from '../../model/objects.ts'
 import { openInvokeSetting, openInvokeSince } from '../../model/routing/open-invoke.ts'
 import { functionMemoryMbMax } from '../../model/settings/sections/instance.ts'
 import { restoringSetting } from '../../model/settings/settings.ts'
@@ -11,6 +14,7 @@ import {
   fnOf,
   fnStampFrom,
   publicBase,
+  requireApp,
   requireFn,
 } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
@@ -20,7 +24,9 @@ import { listBody, listQuery, pageFrom } from '../objects/page.ts'
 import { checkSameId, fnPatch, newFn } from '../objects/validate.ts'
 import { withVisitorMark } from '../objects/visitor-mark.ts'
 
-export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
+export function fnsApi(
+  deps: AdminDeps & EnvironmentDeps & { readonly tryStart: TryStart },
+): RouteHandlers {
   const { state, config } = deps
 
   return {
@@ -65,10 +71,19 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       const patch = withVisitorMark(state, old.appId, fnPatch(body, old), old)
       const wanted = patchedFn(old, patch)
       if (wanted.memoryMb > functionMemoryMbMax) await fetchBundles(deps, [wanted])
-      const atMs = deps.clock.nowMs()
-      const outcome = await deps.guard
-        .adminRequestOf(request)
-        .propose({ type: 'fn.update', id, atMs, patch })
+      const adminRequest = deps.guard.adminRequestOf(request)
+      const command = { type: 'fn.update', id, atMs: deps.clock.nowMs(), patch } as const
+      const app = requireApp(state, old.appId)
+      // A function without instances has no rollout that would show whether it still starts.
+      if (switchesRuntime(app, old, wanted)) {
+        await fetchBundles(deps, [wanted])
+        adminRequest.check(command)
+        await adminRequest.checkNodes(command)
+        holdConnection(request)
+        await adminRequest.record({ app: app.name, object: old.name }, 'fn.trial')
+        await deps.tryStart(app, wanted)
+      }
+      const outcome = await adminRequest.propose(command)
       return jsonResponse(fnToWire(fnOf(outcome), undefined))
     },
     'DELETE /v2/fns/:fn_id': async ({ params, request }) => {
@@ -78,6 +93,12 @@ export function fnsApi(deps: AdminDeps & EnvironmentDeps): RouteHandlers {
       )
     },
   }
+}
+
+/** A restore brings back what was there, also if that does not start. */
+function switchesRuntime(app: App, old: Fn, wanted: Fn): boolean {
+  const isCode = wanted.image.startsWith('bundle:') && !(restoringSetting in app.annotations)
+  return isCode && asksForNode(old) !== asksForNode(wanted)
 }
 
 /** Fn's CLI sends no token with a call. A restore brings the settings that its backup has. */
