@@ -223,6 +223,7 @@ const changeSchema = () =>
     kind: t.UnionEnum(['app', 'function', 'trigger']),
     name: t.String({ description: '`app`, `app/function` or `app/function/trigger`.' }),
     details: t.Array(t.String(), { description: 'Readable text. Never contains config values.' }),
+    paused: t.Optional(t.Array(t.String(), { description: "The function's paused schedules." })),
   })
 export type ProjectChange = Json<typeof changeSchema>
 

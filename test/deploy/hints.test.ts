@@ -148,6 +148,19 @@ test('an image is not blamed for packages beside it, and a project gets its fiel
   ])
 })
 
+test('a renamed service is told when a trigger that was added by hand has its host', async () => {
+  const named = (entry: string) => yaml('held', `services: {${entry}}`)
+  using work = new Workspace(fnd, { ...web, ...named('web: {code: web}') })
+  await work.ok('secrets set held KEY=one')
+  await work.ok('deploy')
+  await work.ok('triggers create held/web manual --host held.example')
+  work.write(named('site: {code: web, host: held.example}'))
+  expect(await work.fails('deploy')).toEndWith(
+    'hint: what the project no longer has (held/web) keeps this address until a deploy with ' +
+      '--prune removes it; fnd diff --prune first shows what that leaves behind\n',
+  )
+})
+
 test('a renamed service is told what it leaves behind, and the manual moves it', async () => {
   const named = (name: string) =>
     yaml('shop', `services: {${name}: {code: web, host: shop.example, volumes: [data]}}`)
@@ -158,10 +171,7 @@ test('a renamed service is told what it leaves behind, and the manual moves it',
   expect(await visit('POST')).toBe('one kept')
 
   work.write(named('site'))
-  expect(await work.fails('deploy')).toEndWith(
-    'hint: what the project no longer has (shop/web) keeps its addresses until a deploy with ' +
-      '--prune removes it; fnd diff --prune first shows what that leaves behind\n',
-  )
+  expect(await work.fails('deploy')).toContain('lacks its secret KEY and its volume data')
   expect(await work.ok('diff --prune')).toEndWith(`
 removing shop/web deletes its secrets, which cannot be read back: KEY
   if it is renamed, set each for the new name: fnd secrets set shop/site KEY

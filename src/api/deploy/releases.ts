@@ -17,7 +17,8 @@ import { missingNodesHeader } from '../cluster/queried-nodes.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
-import { invalid, Plan } from '../projects/plan.ts'
+import { Plan } from '../projects/plan.ts'
+import { invalid } from '../projects/refusals.ts'
 import {
   announceRestarts,
   checkPlan,

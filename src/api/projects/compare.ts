@@ -12,7 +12,7 @@ import { allowedHostOf, allowHostSetting } from '../../model/network/host-access
 import { allowedPortsSetting, publishSetting } from '../../model/network/published-ports.ts'
 import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.ts'
 import { pausedSetting } from '../../model/queue/retry-policy.ts'
-import { retiredMarker } from '../../model/releases/release.ts'
+import { droppedMarker, retiredMarker } from '../../model/releases/release.ts'
 import { declaredSchedulesKey, declaredTriggersKey } from '../../model/schedules/declared.ts'
 import { needsNodeMarker } from '../../model/services/runtime.ts'
 import { stoppedSetting } from '../../model/services/stopped.ts'
@@ -78,6 +78,7 @@ const unlistedKeys = [
   needsNodeMarker,
   sharedPortMarker,
   retiredMarker,
+  droppedMarker,
   declaredSchedulesKey,
   declaredTriggersKey,
 ]

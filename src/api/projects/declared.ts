@@ -1,6 +1,7 @@
 /** Finds the schedules and triggers that a project has made and no longer names. Pure. */
 
 import type { Annotations, Fn, Trigger } from '../../model/objects.ts'
+import { droppedMarker } from '../../model/releases/release.ts'
 import {
   declaredNamesOf,
   declaredSchedulesKey,
@@ -43,12 +44,16 @@ function renamedSchedules(wanted: ProjectFn, old: Fn): string[] {
 }
 
 /** The patch for a function that is gone from the project, but stays until `--prune`. */
-export function scheduleRemovalsOf({ annotations }: Fn): Annotations | undefined {
+export function declaredRemovalsOf({ annotations }: Fn): Annotations | undefined {
   const keys = declaredNamesOf(annotations, declaredSchedulesKey)
     .map(name => schedulePrefix + name)
+    .concat(declaredSchedulesKey, declaredTriggersKey)
     .filter(key => key in annotations)
-  if (keys.length === 0) return undefined
-  return Object.fromEntries([...keys, declaredSchedulesKey].map(key => [key, '""']))
+  return keys.length === 0 ? undefined : Object.fromEntries(keys.map(key => [key, '""']))
+}
+
+export function isDeclared({ name }: Trigger, { annotations }: Fn): boolean {
+  return declaredNamesOf(annotations, declaredTriggersKey).includes(name)
 }
 
 /**
@@ -58,7 +63,7 @@ export function scheduleRemovalsOf({ annotations }: Fn): Annotations | undefined
 export function isReplaceable(trigger: Trigger, fn: Fn, wanted: ProjectFn): boolean {
   if (!wanted.declares_triggers) return false
   if (wanted.triggers === undefined && trigger.name === triggerNameOf(fn)) return false
-  return declaredNamesOf(fn.annotations, declaredTriggersKey).includes(trigger.name)
+  return isDeclared(trigger, fn)
 }
 
 /** The patch that records what the request declares. Undefined if the record is up to date. */
@@ -76,6 +81,7 @@ export function declarationsOf(
   const lists = {
     [declaredSchedulesKey]: wanted.declared_schedules,
     [declaredTriggersKey]: wanted.declares_triggers ? triggers : undefined,
+    [droppedMarker]: [],
   }
   const changed = Object.entries(lists).flatMap(([key, list]) => {
     const text = list && JSON.stringify([...new Set(list)].sort().join())

@@ -2,13 +2,16 @@
 
 import { type ErrorCode, FndError } from '../../base/errors.ts'
 import type { Trial } from '../../exec/instances/trial.ts'
+import { closuresOf } from '../../model/deploys/renames.ts'
 import { runsOnce } from '../../model/images/service.ts'
 import { keptKeysSince } from '../../model/kept-keys.ts'
 import { isWholeApp } from '../../model/manifests/manifest.ts'
 import { hasPrivatePorts } from '../../model/network/private-ports.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
+import { droppedMarker, releasesSince } from '../../model/releases/release.ts'
 import { hostsOf } from '../../model/routing/hosts.ts'
 import { methodsOverlap } from '../../model/routing/methods.ts'
+import { schedulesOf } from '../../model/schedules/schedule.ts'
 import { isFinished } from '../../model/services/finished.ts'
 import { digestSetting, hiddenValue, invokeKeySetting } from '../../model/settings/settings.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
@@ -48,8 +51,9 @@ import { withVisitorMark } from '../objects/visitor-mark.ts'
 import { differences, withRemovals } from './compare.ts'
 import {
   declarationsOf,
+  declaredRemovalsOf,
+  isDeclared,
   isReplaceable,
-  scheduleRemovalsOf,
   withoutDroppedSchedules,
 } from './declared.ts'
 import {
@@ -59,6 +63,7 @@ import {
   triggerNameOf,
   widenToPrefix,
 } from './default-trigger.ts'
+import { blameFn, checkUniqueNames, invalid } from './refusals.ts'
 import { planSecrets, type SecretsDeps, withSecretNames } from './secrets.ts'
 import { addressText, isSameAddress, lostHostsOf } from './trigger-addresses.ts'
 import { findRenamed, planFiles, planVolumes, retirementOf } from './volumes.ts'
@@ -140,9 +145,10 @@ export class Plan {
     }
     this.renamed = findRenamed(input, stored, this.fns)
     const names = new Set(input.functions.map(({ name }) => name))
-    for (const fn of input.is_whole ? stored.filter(({ name }) => !names.has(name)) : [])
-      if (input.prune) this.#removeFn(fn)
-      else this.#removeSchedules(fn)
+    const namesAll = input.is_whole || (input.all_names && !input.is_partial)
+    for (const fn of namesAll ? stored.filter(({ name }) => !names.has(name)) : [])
+      if (input.is_whole && input.prune) this.#removeFn(fn)
+      else this.#dropFn(fn)
     if (!input.is_whole || !input.prune) for (const pair of this.renamed) this.#stopRenamed(...pair)
     if (!input.is_single) this.#checkAddresses()
     // A dry run has uploaded no files.
@@ -170,9 +176,12 @@ export class Plan {
     action: ProjectChange['action'],
     names: readonly string[],
     details: string[] = [],
+    { annotations = {} }: Partial<Fn> = {},
   ): void {
     const kind = names.length === 0 ? 'app' : names.length === 1 ? 'function' : 'trigger'
-    this.changes.push({ action, kind, name: [this.input.name, ...names].join('/'), details })
+    const name = [this.input.name, ...names].join('/')
+    const paused = schedulesOf(annotations).flatMap(one => (one.paused ? one.name : []))
+    this.changes.push({ action, kind, name, details, ...(paused.length > 0 && { paused }) })
   }
 
   #planApp(): App {
@@ -262,7 +271,7 @@ export class Plan {
     const given = newFn(input, stamp, defaultsFor(this.#deps, wanted))
     const fn = { ...withVisitorMark(this.#deps.state, this.app.id, given), shape: this.app.shape }
     this.#writes.push({ type: 'fn.create', fn })
-    this.#recordChange('create', [fn.name])
+    this.#recordChange('create', [fn.name], [], fn)
     return fn
   }
 
@@ -286,7 +295,7 @@ export class Plan {
     const atMs = this.#deps.clock.nowMs()
     this.#writes.push({ type: 'fn.deploy', id: old.id, atMs, patch, percent })
     if (!isChanged) return old
-    this.#recordChange('update', [fn.name], details)
+    this.#recordChange('update', [fn.name], details, fn)
     return fn
   }
 
@@ -299,12 +308,20 @@ export class Plan {
     )
   }
 
-  /** A function that is renamed would otherwise run its jobs under both names. */
-  #removeSchedules(fn: Fn): void {
-    const annotations = scheduleRemovalsOf(fn)
+  /**
+   * The function has left the project, and stays until `prune`. It loses the project's schedules
+   * and triggers, except in a Compose stack, whose missing service may be in a forgotten file.
+   */
+  #dropFn(fn: Fn): void {
+    const hasMarkers = this.#deps.state.clusterVersion() >= releasesSince
+    if (hasMarkers && closuresOf(fn.annotations).length > 0)
+      this.#annotate(fn, { [droppedMarker]: 'true' })
+    const annotations = this.input.is_whole ? declaredRemovalsOf(fn) : undefined
     if (annotations === undefined) return
     this.#annotate(fn, annotations)
-    this.#recordChange('update', [fn.name], differences(fn, patchedFn(fn, { annotations })))
+    const details = differences(fn, patchedFn(fn, { annotations }))
+    if (details.length > 0) this.#recordChange('update', [fn.name], details)
+    for (const one of this.#triggersOf(fn)) if (isDeclared(one, fn)) this.#deleteTrigger(fn, one)
   }
 
   #annotate({ id }: Fn, annotations: Annotations): void {
@@ -349,8 +366,7 @@ export class Plan {
     const { prune, is_single: isSingle } = this.input
     for (const old of [...unnamed].filter(one => prune || !staying.includes(one))) {
       unnamed.delete(old)
-      this.#removeTrigger(old)
-      this.#recordChange('delete', [fn.name, old.name], [addressText(old), ...lostHostsOf([old])])
+      this.#deleteTrigger(fn, old)
     }
     const declarations = declarationsOf(fn, input, planned)
     if (declarations !== undefined) this.#annotate(fn, declarations)
@@ -416,6 +432,11 @@ export class Plan {
     return trigger
   }
 
+  #deleteTrigger(fn: Fn, old: Trigger): void {
+    this.#removeTrigger(old)
+    this.#recordChange('delete', [fn.name, old.name], [addressText(old), ...lostHostsOf([old])])
+  }
+
   #removeTrigger({ id }: Trigger): void {
     this.#removedTriggerIds.add(id)
     this.#removals.push({ type: 'trigger.delete', id })
@@ -458,27 +479,6 @@ export class Plan {
       added.put(trigger)
     }
   }
-}
-
-function checkUniqueNames(items: readonly { readonly name: string }[], field: string): void {
-  const seen = new Set<string>()
-  for (const { name } of items) {
-    if (seen.has(name)) throw invalid(field, `two ${field} are named ${name}`)
-    seen.add(name)
-  }
-}
-
-export function invalid(field: string, message: string): FndError {
-  return new FndError('invalid-field', { field, message })
-}
-
-/** Names the function in the error. The message of a single deploy needs no name. */
-export function blameFn({ is_single }: ProjectInput, name: string, error: unknown): unknown {
-  if (!(error instanceof FndError)) return error
-  const { code, field = is_single ? undefined : 'functions', failure, retryAfterS } = error
-  const fn = name.slice(0, 255)
-  const message = is_single ? error.message : `${fn}: ${error.message}`
-  return new FndError(code, { field, fn, message, failure, ...(retryAfterS && { retryAfterS }) })
 }
 
 /** An empty value removes an annotation, and a new object has none to remove but its defaults. */

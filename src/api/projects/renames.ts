@@ -11,7 +11,7 @@ import type { ProjectFn, ProjectInput } from '../../wire/deploys.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import { findAppByName } from '../releases/marks.ts'
 import { withRemovals } from './compare.ts'
-import { scheduleRemovalsOf, withoutDroppedSchedules } from './declared.ts'
+import { declaredRemovalsOf, withoutDroppedSchedules } from './declared.ts'
 
 type Deps = WithAdminRequest<AdminDeps>
 
@@ -78,7 +78,7 @@ function afterRequest({ prune }: ProjectInput, fn: ProjectFn, old: Fn | undefine
 }
 
 function afterDrop(fn: Fn): RenamableFn {
-  const annotations = mergeAnnotations(fn.annotations, scheduleRemovalsOf(fn))
+  const annotations = mergeAnnotations(fn.annotations, declaredRemovalsOf(fn))
   return { ...fn, annotations, triggers: [], isDropped: true }
 }
 

@@ -5,7 +5,8 @@ import { functionSettings } from '../../model/settings/function-settings.ts'
 import { readSettings } from '../../model/settings/setting.ts'
 import { notice } from '../../model/warnings/notices.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
-import { invalid, type Plan } from './plan.ts'
+import type { Plan } from './plan.ts'
+import { invalid } from './refusals.ts'
 
 type Deps = Pick<AdminDeps, 'state'>
 

@@ -30,7 +30,8 @@ import { checkAliases } from '../rules/aliases.ts'
 import { checkNames, checkNoCycle } from '../rules/order.ts'
 import { type CommitDeps, commitProject } from './commit.ts'
 import { checkClient, withUnknownSettings } from './older-clients.ts'
-import { invalid, Plan } from './plan.ts'
+import { Plan } from './plan.ts'
+import { invalid } from './refusals.ts'
 import { withInheritances } from './renames.ts'
 import { checkRequired, warnOfRequired } from './required.ts'
 import { type RuntimeDeps, withRuntimes } from './runtimes.ts'
@@ -229,10 +230,15 @@ function pruneOnlyChanges(deps: Deps, plan: Plan): ProjectChange[] {
   const { input } = plan
   if (input.prune || input.is_single) return []
   const planned = new Map(plan.changes.map(change => [change.name, change.details]))
-  const deleted = new Set(plan.changes.flatMap(one => (one.action === 'delete' ? one.name : [])))
+  const deletions = plan.changes.filter(({ action }) => action === 'delete')
+  const deleted = new Set(deletions.map(({ name }) => name))
+  // A dropped function has lost these host names with its triggers.
+  const lost = new Set(deletions.flatMap(({ details }) => details))
   return prunedChanges(deps, input).flatMap(change => {
     if (change.action === 'create' || deleted.has(change.name)) return []
-    const details = change.details.filter(detail => !planned.get(change.name)?.includes(detail))
+    const details = change.details.filter(
+      detail => !lost.has(detail) && !planned.get(change.name)?.includes(detail),
+    )
     return details.length > 0 || change.action === 'delete'
       ? { ...change, action: 'keep', details }
       : []

@@ -14,7 +14,8 @@ import {
 } from '../deploy/image-mode.ts'
 import { serviceOf } from '../objects/deployed-hosts.ts'
 import { checkStartCommand } from '../rules/starts.ts'
-import { blameFn, type Plan } from './plan.ts'
+import type { Plan } from './plan.ts'
+import { blameFn } from './refusals.ts'
 
 type Deps = WithAdminRequest<AdminDeps & ModeDeps>
 

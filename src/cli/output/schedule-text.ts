@@ -11,6 +11,7 @@ import {
   scheduleFrom,
   schedulePrefix,
 } from '../../model/schedules/schedule.ts'
+import type { ProjectChange } from '../../wire/deploys.ts'
 import { printable } from './terminal-text.ts'
 
 export type ShownAnnotations = Readonly<Record<string, unknown>>
@@ -67,6 +68,8 @@ export interface ScheduleWrite {
   readonly stored: ShownAnnotations | undefined
   /** The annotations that the server has accepted. */
   readonly sent: ShownAnnotations | undefined
+  /** What the deploy has changed. A schedule may have inherited a pause that was not sent. */
+  readonly changes?: readonly ProjectChange[]
   readonly isPruned?: boolean | undefined
   readonly omitsUnchanged?: boolean
 }
@@ -74,19 +77,20 @@ export interface ScheduleWrite {
 /** Describes the schedules that a write of a function sets or removes. */
 export async function describeScheduleWrite(
   path: string,
-  { stored = {}, sent = {}, isPruned, omitsUnchanged }: ScheduleWrite,
+  { stored = {}, sent = {}, changes = [], isPruned, omitsUnchanged }: ScheduleWrite,
 ): Promise<string[]> {
   const lines: string[] = []
+  const pausedNames = changes.flatMap(one => (one.name === path && one.paused) || [])
   for (const key of Object.keys({ ...stored, ...sent }).filter(isScheduleKey)) {
     const fields = sent[key] as ScheduleFields | '' | null | undefined
     const old = stored[key] as ScheduleFields | undefined
+    const name = key.slice(schedulePrefix.length)
     if (fields) {
-      const paused = (fields.paused ?? old?.paused) || undefined
+      const paused = (fields.paused ?? old?.paused ?? pausedNames.includes(name)) || undefined
       const schedule = scheduleFrom(key, { ...fields, paused })
       if (omitsUnchanged && old && Bun.deepEquals(schedule, scheduleFrom(key, old))) continue
       lines.push(...(await describeSchedule(path, schedule)))
     } else if (old !== undefined && (fields !== undefined || isPruned)) {
-      const name = key.slice(schedulePrefix.length)
       lines.push(`schedule ${name} of ${path} is removed, and its waiting calls are cancelled`)
     }
   }

@@ -144,7 +144,7 @@ export async function targetOf(
   const dropped = storedFns.filter(old => project.isWhole && !fns.some(fn => fn.name === old.name))
   if (project.isWhole)
     for (const text of renameWarnings(storedFns, project.fns)) terminal.note(text)
-  const handover = { stored: storedFns, removed: prune ? dropped : [], wanted: fns }
+  const handover = { stored: storedFns, dropped, wanted: fns }
   if (storedApp) await checkHandovers(session, { ...handover, app: storedApp }, options)
   const left = prune ? await listLeftBehind(client, app.name, dropped) : []
   const pendingSecrets =

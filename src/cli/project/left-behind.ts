@@ -102,7 +102,7 @@ export function describeLeftBehind(
   return [...(secrets.length > 0 ? ofSecrets : []), ...ofVolumes]
 }
 
-/** Without `--prune`, the old name keeps a renamed service's address. `dropped` has `app/name`. */
+/** Without `--prune`, the old name keeps what was added by hand. `dropped` has `app/name`. */
 export function withRenameHint(error: CliError, dropped: readonly string[]): CliError {
   // A host may belong to another app, and then pruning would only do harm.
   const owners = hasCode(error, 'trigger-host-exists')
@@ -110,7 +110,7 @@ export function withRenameHint(error: CliError, dropped: readonly string[]): Cli
     : dropped.filter(() => hasCode(error, 'trigger-source-exists'))
   if (owners.length === 0) return error
   const hint =
-    `what the project no longer has (${owners.join(', ')}) keeps its addresses until a deploy ` +
+    `what the project no longer has (${owners.join(', ')}) keeps this address until a deploy ` +
     'with --prune removes it; fnd diff --prune first shows what that leaves behind'
   return error.with({ hint })
 }

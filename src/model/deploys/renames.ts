@@ -6,6 +6,7 @@
 import { parseExact } from '../../base/parse/json-text.ts'
 import type { Annotations, Fn, Trigger } from '../objects.ts'
 import { pausedSetting } from '../queue/retry-policy.ts'
+import { droppedMarker } from '../releases/release.ts'
 import { whyKept } from '../releases/rollback.ts'
 import { hostsOf } from '../routing/hosts.ts'
 import { openInvokeSetting } from '../routing/open-invoke.ts'
@@ -105,6 +106,17 @@ export function settingsKeptFrom(former: Annotations, wanted: Annotations): Anno
   return Object.fromEntries(entries.filter(([key, value]) => (wanted[key] ?? 'false') !== value))
 }
 
+/**
+ * The settings that a function leaves to unknown successors when it leaves the project. One that
+ * has left earlier, or that was deployed by itself, is not in the project.
+ */
+export function closuresOf(annotations: Annotations): [key: string, value: string][] {
+  if (droppedMarker in annotations || sourceKey in annotations) return []
+  return Object.entries(annotations).filter(
+    ([key, value]) => (key === privateSetting || key === jwtKeySetting) && value !== 'false',
+  )
+}
+
 function findFormers(
   before: readonly RenamableFn[],
   after: readonly RenamableFn[],
@@ -139,13 +151,10 @@ function findUnmatched(
   const staying = new Set(after.filter(one => !one.isDropped).map(({ name }) => name))
   const closures = before
     .filter(({ name }) => !staying.has(name) && !replaced.has(name))
-    // A function that was deployed by itself has never been in the project.
-    .filter(({ annotations }) => !(sourceKey in annotations))
     .flatMap(({ name, annotations }) =>
-      [privateSetting, jwtKeySetting].flatMap(key => {
-        const value = annotations[key] ?? 'false'
+      closuresOf(annotations).map(([key, value]) => {
         const note = `${key.replace('fnd.io/', '')} is set, because it may replace ${name}`
-        return value === 'false' ? [] : { key, value, note }
+        return { key, value, note }
       }),
     )
   const known = new Set([...before.map(({ name }) => name), ...formersByName.keys()])

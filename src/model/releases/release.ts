@@ -14,6 +14,9 @@ export const releasesSince = 13
 /** Has the same value as `fnd.io/stopped-at` if a deploy has stopped the service. */
 export const retiredMarker = 'fnd-deploy/retired'
 
+/** Marks a protected function that an earlier deploy has left out of its project. */
+export const droppedMarker = 'fnd-deploy/dropped'
+
 type Origin = Pick<DeployMark, 'atMs' | 'author' | 'commit' | 'files' | 'profiles' | 'snapshots'>
 
 export interface Release extends Origin {
@@ -77,6 +80,7 @@ const momentaryKeys = [
   'fnd.io/restoring',
   'fnd.io/service-names',
   'fnd-deploy/finished-at',
+  droppedMarker,
 ]
 
 /** Returns the object as a release holds it. */

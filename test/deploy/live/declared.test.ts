@@ -101,10 +101,14 @@ test('a trigger goes with its entry in the file, but not because of a flag', asy
   expect(await triggersOf('urls')).toEqual(['manual'])
 })
 
-test('a function that the file has dropped keeps its trigger until --prune', async () => {
+test('a function that the file has dropped keeps only the triggers added by hand', async () => {
   await deploy('dropped', { a: job({}), b: job({}) })
-  await deploy('dropped', { b: job({}) })
-  expect(await triggersOf('dropped')).toEqual(['a', 'b'])
+  await work.ok('triggers create dropped/a manual')
+  expect(await deploy('dropped', { b: job({}) })).toContain('- trigger dropped/a/a: /a')
+  expect(await triggersOf('dropped')).toEqual(['b', 'manual'])
+  expect(await deploy('dropped', { b: job({}) })).toContain('no changes')
+  await work.ok('rollback dropped')
+  expect(await triggersOf('dropped')).toEqual(['a', 'b', 'manual'])
   await deploy('dropped', { b: job({}) }, ' --prune')
   expect(await triggersOf('dropped')).toEqual(['b'])
 })

@@ -34,6 +34,20 @@ test('the deploy stops until the secrets are set for the new name', async () => 
   expect(await visit(host)).toBe('moved')
 })
 
+test('a rename without --prune stops too, and its rollback keeps a rotated secret', async () => {
+  const host = 'left.example'
+  write('left', { web: { host } })
+  await work.ok('deploy left')
+  await work.ok('secrets set left/web KEY=leaked')
+  write('left', { api: { host } })
+  expect(await work.fails('deploy left')).toContain('lacks its secret KEY')
+  await work.ok('secrets set left/api KEY=new', { cwd: `${work.dir}/left` })
+  await work.ok('deploy left')
+  await work.ok('rollback left')
+  expect(await visit(host)).toBe('new')
+  await work.ok('apps rm left --recursive --yes')
+})
+
 test('a volume stops it too, unless the former service stays or --force is given', async () => {
   const host = 'files.example'
   write('files', { web: { host, volumes: ['data'] } })
@@ -96,6 +110,25 @@ test('the project can open a renamed function, and a rollback closes it again', 
   expect(await statusOf(host)).toBe(401)
 })
 
+test('a private function closes only what is added by the deploy that drops it', async () => {
+  const deploy = async (...names: string[]): Promise<unknown> => {
+    writeFunctions('once', Object.fromEntries(names.map(name => [name, { code: `${name}.js` }])))
+    work.write(
+      Object.fromEntries(names.map(one => [`once/${one}.js`, `export default () => '${one}'`])),
+    )
+    await work.ok('deploy once')
+    return (await work.json(`fns show once/${names.at(-1)}`)).annotations['fnd.io/private']
+  }
+  await deploy('old')
+  await work.ok('fns update once/old --private')
+  expect(await deploy('heir')).toBe(true)
+  await work.ok('rollback once')
+  expect(await deploy('heir')).toBe(true)
+  expect(await deploy('heir', 'unrelated')).toBeUndefined()
+  await deploy('heir', 'unrelated', 'old')
+  expect(await deploy('heir', 'unrelated', 'second')).toBe(true)
+})
+
 test.each(['', ' --prune'])('a pause outlasts renames by deploy%s, and rollbacks', async flag => {
   const app = `paused${flag.length}`
   const active = async (): Promise<string[]> => {
@@ -114,7 +147,8 @@ test.each(['', ' --prune'])('a pause outlasts renames by deploy%s, and rollbacks
     { b: { schedules: { billing: '0 4 * * *', report } } },
   ]) {
     writeFunctions(app, functions)
-    await work.ok(`deploy ${app}${flag}`)
+    for (const command of ['diff', 'deploy'])
+      expect(await work.ok(`${command} ${app}${flag}`)).toMatch(/schedule billing .*\n {2}paused;/)
     expect(await active()).toEqual(['report'])
   }
   for (const to of [2, 1]) {

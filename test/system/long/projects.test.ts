@@ -94,7 +94,7 @@ test('an error in one function leaves the whole project unchanged', async () => 
   expect((await fnd.api('GET', '/v2/apps?name=faulty')).items).toEqual([])
 })
 
-test('paths are swapped atomically, and only --prune removes anything', async () => {
+test('paths are swapped atomically, and only --prune removes a function', async () => {
   using work = new Workspace(
     fnd,
     project('p', 'a: { code: a.ts, config: { K: $V } }, b: { code: b.ts, host: p.example }'),
@@ -103,11 +103,12 @@ test('paths are swapped atomically, and only --prune removes anything', async ()
   work.write(project('p', 'a: { code: a.ts, path: /b }, b: { code: b.ts, path: /a }'))
   await work.ok('deploy')
   work.write(project('p', 'a: { code: a.ts, path: /b }'))
-  expect(await work.ok('deploy')).toContain(
-    '--prune:\n  function p/a: config K would be removed\n  function p/b: would be removed\n' +
-      '  function p/b: would no longer serve p.example\n',
-  )
   expect([await work.get('/t/p/a'), await work.get('/t/p/b')]).toEqual(['b', 'a k'])
+  expect(await work.ok('deploy')).toContain(
+    '- trigger p/b/b: /a, no longer serves p.example\nleft as it is; with --prune:\n' +
+      '  function p/a: config K would be removed\n  function p/b: would be removed\ndeployed p\n',
+  )
+  expect([await work.get('/t/p/a'), await work.get('/t/p/b')]).toEqual(['404', 'a k'])
   work.write(project('p', 'a: { code: a.ts, triggers: [{ source: /c, host: p.example }] }'))
   await work.ok('deploy --prune')
   expect([await work.get('/t/p/a'), await work.get('/t/p/b')]).toEqual(['404', '404'])

@@ -1,6 +1,6 @@
 /**
  * Stops a deploy that gives a host name to a service which lacks the secrets or the volumes of the
- * one that it removes. A renamed service would otherwise go live without its keys or its data.
+ * one that it drops. A renamed service would otherwise go live without its keys or its data.
  */
 import { CliError } from '../../../base/cli-error.ts'
 import { shellWord } from '../../../base/shell-word.ts'
@@ -22,8 +22,8 @@ import type { DeployOptions, FnSource } from '../types.ts'
 export interface HandoverFacts {
   readonly app: WireApp
   readonly stored: readonly WireFn[]
-  /** The functions that the deploy removes. */
-  readonly removed: readonly WireFn[]
+  /** The functions that the project no longer names. */
+  readonly dropped: readonly WireFn[]
   readonly wanted: readonly FnSource[]
 }
 
@@ -39,13 +39,13 @@ interface Lack {
   readonly advice: string
 }
 
-/** Only warns if the former service stays, because that keeps its secrets and its data. */
+/** Only warns if the former service stays in the project, where it keeps its secrets and data. */
 export async function checkHandovers(
   { client, terminal }: Session,
   facts: HandoverFacts,
   { isDry, force, watch }: DeployOptions,
 ): Promise<void> {
-  const { app, removed } = facts
+  const { app, dropped } = facts
   const refused: { problem: string; lacks: Lack[] }[] = []
   for (const handover of await findHandovers(client, facts)) {
     const { host, former, successor } = handover
@@ -58,7 +58,7 @@ export async function checkHandovers(
       `${app.name}/${successor.name} takes ${host} from ${app.name}/${former.name}, ` +
         `but lacks ${lacks.map(({ what }) => what).join(' and ')}`,
     )
-    if (removed.includes(former) && !isDry && !force && !watch) refused.push({ problem, lacks })
+    if (dropped.includes(former) && !isDry && !force && !watch) refused.push({ problem, lacks })
     else terminal.note(`warning: ${problem}`)
   }
   if (refused.length === 0) return
@@ -72,7 +72,7 @@ export async function checkHandovers(
 
 /** Returns one handover for each pair of functions. */
 async function findHandovers(client: FndClient, facts: HandoverFacts): Promise<Handover[]> {
-  const { app, stored, removed, wanted } = facts
+  const { app, stored, dropped, wanted } = facts
   if (wanted.every(fn => hostsOfRequest(fn).length === 0)) return []
   const domains = domainsOf(await listTriggers(client, app.id))
   const hostsOfStored = (name: string): string[] =>
@@ -80,7 +80,7 @@ async function findHandovers(client: FndClient, facts: HandoverFacts): Promise<H
       .filter(({ fn_id }) => stored.some(fn => fn.id === fn_id && fn.name === name))
       .map(({ host }) => host)
   const givesUp = (former: WireFn, host: string): boolean =>
-    removed.includes(former) ||
+    dropped.includes(former) ||
     wanted.some(fn => fn.name === former.name && !hostsOfRequest(fn).includes(host))
   return wanted.flatMap(successor => {
     const own = hostsOfStored(successor.name)

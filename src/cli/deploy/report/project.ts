@@ -61,8 +61,9 @@ export async function describeProject(
   { removed, left, pendingSecrets, kinds, isDev, reword }: ProjectFacts,
   { prune: isPruned, isDry }: DeployOptions,
 ): Promise<string> {
+  const shared = { changes: result.changes, isPruned, omitsUnchanged: true }
   const schedules = result.fns.map(({ name, stored, annotations: sent }) =>
-    describeScheduleWrite(`${app}/${name}`, { stored, sent, isPruned, omitsUnchanged: true }),
+    describeScheduleWrite(`${app}/${name}`, { ...shared, stored, sent }),
   )
   const [created, other] = result.changes.filter(
     one => one.action === 'create' && one.kind === 'function',

@@ -11,7 +11,7 @@ import { hostNotes, listAddresses, prefixNotes, publishedNotes, tcpNotes } from 
 
 export async function reportSingle(
   session: Session,
-  { fns: [fn], functions: [deployed] }: DeployResult,
+  { fns: [fn], functions: [deployed], changes }: DeployResult,
   startedMs: number,
 ): Promise<void> {
   assert(fn && deployed, 'the deploy has one function')
@@ -31,7 +31,7 @@ export async function reportSingle(
     ...publishedNotes(deployed),
     ...privateNotes(deployed),
     ...(deployed.note === undefined ? [] : [deployed.note]),
-    ...(await describeScheduleWrite(path, { stored, sent })),
+    ...(await describeScheduleWrite(path, { stored, sent, changes })),
   ]
   await session.terminal.line(lines.join('\n'))
 }
