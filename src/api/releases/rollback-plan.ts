@@ -12,6 +12,7 @@ import type { Annotations, App, Config, Fn, Trigger } from '../../model/objects.
 import {
   asReleased,
   assertWhole,
+  droppedMarker,
   type ReleaseContent,
   type ReleasedFn,
 } from '../../model/releases/release.ts'
@@ -59,12 +60,13 @@ export class RollbackPlan {
     this.#deps = deps
     this.#app = app
     this.#atMs = deps.clock.nowMs()
-    this.#secrets = new RollbackSecrets(deps, app, number)
-    const stored = new Map(deps.state.fns({ appId: app.id }, everyRow).map(fn => [fn.name, fn]))
+    const all = deps.state.fns({ appId: app.id }, everyRow)
+    const stored = new Map(all.map(fn => [fn.name, fn]))
     const names = new Set(release.fns.map(({ fn }) => fn.name))
+    this.#secrets = new RollbackSecrets(deps, app, number, all, names)
     const triggers = deps.state.triggers({ appId: app.id }, everyRow)
     const inheritances = findInheritances(
-      withTriggers([...stored.values()], triggers),
+      withTriggers(all, triggers),
       withTriggers(
         release.fns.map(({ fn }) => fn),
         release.triggers,
@@ -72,19 +74,18 @@ export class RollbackPlan {
     )
     this.#planApp(release.app)
     this.#report('keep', [], this.#secrets.describeKept())
-    for (const fn of stored.values()) if (!names.has(fn.name)) this.#removeFn(fn, number)
+    for (const fn of all) if (!names.has(fn.name)) this.#removeFn(fn, number)
     // The functions that the app will have, by their IDs in the release.
     const fns = new Map<string, Fn>()
     for (const released of release.fns) {
       const { id, name } = released.fn
       const [now, inheritance] = [stored.get(name), inheritances.get(name)]
       const wanted = { ...released, fn: this.#withKept(released.fn, now, inheritance) }
-      const fn = now ?? this.#recreateFn(wanted)
+      // A function that has had an address all along has secrets of its own.
+      const hasServed = inheritance && triggers.some(({ fnId }) => fnId === now?.id)
+      const formers = hasServed ? [] : (inheritance?.formers ?? []).map(one => one.name)
+      const fn = now ?? this.#recreateFn(wanted, formers)
       if (now !== undefined) this.#planFn(wanted, now)
-      // A function that has run all along has secrets of its own.
-      const formers = now
-        ? []
-        : (inheritance?.formers ?? []).flatMap(one => stored.get(one.name) ?? [])
       const { commands, notes } = this.#secrets.planKept(released, fn, formers)
       this.#writes.push(...commands)
       this.#report('keep', [name], notes)
@@ -92,6 +93,13 @@ export class RollbackPlan {
     }
     this.#planTriggers(release.triggers, triggers, fns)
     this.#planFiles(release.files)
+    this.warnings.push(...this.#secrets.warnings)
+    // The next deploy must judge afresh which functions leave the project.
+    for (const { id, name, annotations } of this.#removals.length + this.#writes.length ? all : [])
+      if (names.has(name) && droppedMarker in annotations) {
+        const patch = { annotations: { [droppedMarker]: '""' } }
+        this.#writes.push({ type: 'fn.update', id, atMs: this.#atMs, patch })
+      }
     this.commands = [...this.#removals, ...this.#writes]
   }
 
@@ -158,14 +166,15 @@ export class RollbackPlan {
   }
 
   /** The function comes back under a new ID. */
-  #recreateFn(wanted: ReleasedFn): Fn {
+  #recreateFn(wanted: ReleasedFn, formers: readonly string[]): Fn {
     const { appId, name, annotations } = wanted.fn
     const { id } = fnStampFrom(this.#deps, { app_id: appId, name })
     const stamp = { id, createdMs: this.#atMs, updatedMs: this.#atMs }
     const fn = { ...wanted.fn, ...stamp, annotations: { ...annotations, ...finishOf(wanted) } }
     const secrets = this.#secrets.fromRemoved(wanted, fn)
     this.#writes.push({ type: 'fn.create', fn }, ...(secrets ? [secrets] : []))
-    this.#report('create', [name], [])
+    const restored = secrets ? this.#secrets.checkRestored(name, secrets, formers) : []
+    this.#report('create', [name], restored.map(restoredText))
     return fn
   }
 
@@ -214,13 +223,14 @@ export class RollbackPlan {
     if (version) this.#writes.push({ type: 'fn.update', ...update })
     else this.#writes.push({ type: 'fn.deploy', ...update, hasNewSecrets: secrets !== undefined })
     if (secrets) this.#writes.push(secrets)
+    if (secrets && !version) this.#secrets.checkRestored(name, secrets, [])
     this.#report(
       'update',
       [name],
       [
         ...(switches ? [`back to v${version.number}`] : []),
         ...differences(now, result),
-        ...Object.keys(secrets?.set ?? {}).map(one => `secret ${one} restored`),
+        ...Object.keys(secrets?.set ?? {}).map(restoredText),
         ...(secrets?.unset ?? []).map(one => `secret ${one} removed`),
       ],
     )
@@ -308,6 +318,10 @@ function fnPatchOf(wanted: Fn, now: Fn, annotations: Annotations): FnPatch {
     .filter(key => wanted[key] !== now[key])
     .map(key => [key, wanted[key]])
   return { ...Object.fromEntries(fields), ...configPatch(wanted.config, now.config), annotations }
+}
+
+function restoredText(secret: string): string {
+  return `secret ${secret} restored`
 }
 
 function finishOf({ finishedAt }: ReleasedFn): Annotations {

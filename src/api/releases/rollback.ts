@@ -10,6 +10,7 @@ import {
   type RecentFailure,
 } from '../../model/releases/rollback.ts'
 import { nothingBeforeText } from '../../model/releases/text.ts'
+import { stoppedSetting } from '../../model/services/stopped.ts'
 import { restoringSetting } from '../../model/settings/settings.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
@@ -77,9 +78,15 @@ export async function rollBackApp(deps: Deps, app: App, input: RollbackInput): P
 function decide(deps: Deps, app: App, input: RollbackInput, failure?: RecentFailure): Rollback {
   const [releases, open] = [deps.state.releases(app), deps.state.openDeploys(app)]
   const own = input.alone ? findOwnDeploy(deps, app.name) : undefined
-  const subject = own ?? open.find(one => one.changed.length > 0) ?? chainOf(releases)[0]
-  const earlier = earlierReleasesOf(releases, open)
-  const to = own ? (own.previous ?? earlier[0]?.number) : input.to
+  const failed = own ?? open.find(one => one.changed.length > 0)
+  const subject = failed ?? chainOf(releases)[0]
+  const earlier = earlierReleasesOf(
+    // A change by hand during the deploy has saved a release with a part of that deploy.
+    releases.filter(one => one.number < (own?.number || Infinity)),
+    failed !== undefined,
+    id => stoppedSetting in (deps.state.fn(id)?.annotations ?? {}),
+  )
+  const to = own ? earlier[0]?.number : input.to
   const usual = own || to !== undefined ? undefined : findTarget(deps, app, earlier)
   // Undoing only a failed deploy is what `fnd deploy || fnd rollback` wants.
   const undoesFailure = failure?.hasChanged && usual?.release === earlier[0]

@@ -7,6 +7,7 @@
 import { CliError } from '../../base/cli-error.ts'
 import { newIdSource } from '../../base/ids/random-ids.ts'
 import type { Session } from '../session.ts'
+import { noteUnreportedFailure, takeUnreportedFailure } from './unreported-failure.ts'
 
 /** A report must not hold up the deploy, or its error, for long. */
 const reportTimeoutMs = 5000
@@ -26,6 +27,8 @@ interface Flags {
   readonly app?: string
   readonly name?: string
   readonly rollbackOnFailure?: boolean
+  /** The name of the app comes from a path that does not exist. */
+  readonly isGuessed?: boolean
 }
 
 export class DeployAttempts {
@@ -48,6 +51,7 @@ export class DeployAttempts {
     if (app === '' || this.#open.has(app)) return
     const attempt: Attempt = { id: this.#ids.next(), functions: functions && [...functions] }
     this.#hasBegun = true
+    takeUnreportedFailure(this.#session)
     this.#open.set(app, attempt)
     await this.#report(app, attempt)
   }
@@ -63,7 +67,7 @@ export class DeployAttempts {
     try {
       return await work()
     } catch (error) {
-      const { app, name, rollbackOnFailure } = this.#flags
+      const { app, name, rollbackOnFailure, isGuessed } = this.#flags
       if (rollbackOnFailure && !this.hasBegunStoring && this.#open.size > 0)
         this.#session.terminal.note(
           'this deploy has changed nothing, so there is nothing to roll back',
@@ -71,6 +75,8 @@ export class DeployAttempts {
       const functions = name === undefined ? undefined : [name]
       if (!this.#hasBegun && app) this.#open.set(app, { id: this.#ids.next(), functions })
       await Promise.all(Array.from(this.#open, entry => this.#fail(...entry)))
+      const isReported = this.#open.values().some(one => one.mayBeStored)
+      if (!this.hasBegunStoring && (!isReported || isGuessed)) noteUnreportedFailure(this.#session)
       this.#open.clear()
       throw error
     }

@@ -10,17 +10,21 @@ import { invokeKeySetting, jwtKeySetting, privateSetting } from '../settings/set
 import { chainOf, hasServed, type OpenDeploy, type Release } from './release.ts'
 
 /** For how long a rollback is taken to be the second half of `fnd deploy || fnd rollback`. */
-const holdMs = 10 * 60_000
+export const holdMs: number = 10 * 60_000
 
 /**
  * The releases that have served before the present state, newest first. The newest release is the
- * present state, unless a deploy has failed after it had changed something.
+ * present state, unless a failed deploy has changed the app. Undoing that failure leads back to it
+ * even if it still waits for services that are stopped, because nothing was wrong with it.
  */
-export function earlierReleasesOf(all: readonly Release[], open: readonly OpenDeploy[]): Release[] {
-  const isChanged = open.some(({ changed }) => changed.length > 0)
-  return chainOf(all)
-    .slice(isChanged ? 0 : 1)
-    .filter(hasServed)
+export function earlierReleasesOf(
+  all: readonly Release[],
+  isChanged: boolean,
+  isStopped: (fnId: string) => boolean,
+): Release[] {
+  return chainOf(all).filter((one, at) =>
+    at === 0 ? isChanged && one.waitsFor.every(isStopped) : hasServed(one),
+  )
 }
 
 export interface RecentFailure {

@@ -349,6 +349,45 @@ test('a secret that was changed by hand stays so across renames, in both directi
   }
 })
 
+test.each([
+  ['twice', [['x', 'y']]],
+  [
+    'chain',
+    [
+      ['x', 'y'],
+      ['p', 'q'],
+    ],
+  ],
+])('the renames of %s are not recognised, and revive no replaced secret', async (name, steps) => {
+  const { app, deploy, images, secrets, changeSecrets } = appNamed(name)
+  const fn = (image: string, KEY: string) => ({ image, secrets: { KEY } })
+  await deploy({ a: fn('a:1', 'leaked'), b: fn('b:1', 'other') })
+  for (const [first = '', second = ''] of steps) {
+    const own = first === 'x' ? fn('x:1', 'leaked') : { image: 'p:1' }
+    await deploy({ [first]: own, [second]: fn(`${second}:1`, 'other') }, { is_whole: true })
+    if (first === 'x') await changeSecrets('x', { set: { KEY: 'new' } })
+  }
+  const before = await images()
+  const said = await run(`rollback ${name} --to 1 --yes`, 1)
+  expect(said).toMatch(new RegExp(`by hand for ${name}/x since.*: fnd secrets set ${name}/a KEY`))
+  expect(await images()).toEqual(before)
+  const route = `PUT /fnd/v1/apps/${(await app()).id}/pending-secrets/a`
+  await fnd.ok(route, { set: { KEY: 'new' } })
+  expect(await run(`rollback ${name} --to 1`)).toContain('/b comes back: secret KEY restored')
+  expect([await secrets('a'), await secrets('b')]).toEqual([{ KEY: 'new' }, { KEY: 'other' }])
+})
+
+test('a rollback warns if a secret that it restores was changed for another service', async () => {
+  const { deploy, secrets, changeSecrets } = appNamed('beside')
+  await deploy({ web: {}, worker: { secrets: { KEY: 'own' } } })
+  await run('fns rm beside/worker --yes')
+  await changeSecrets('web', { set: { KEY: 'new' } })
+  expect(await run('rollback beside')).toContain(
+    'warning: beside/worker would get back its earlier secret KEY, which was changed by hand for beside/web',
+  )
+  expect(await secrets('worker')).toEqual({ KEY: 'own' })
+})
+
 test('a rollback does not say that a secret stays which is unset', async () => {
   const { deploy, changeSecrets } = appNamed('unset')
   for (const image of ['a:1', 'a:2']) await deploy({ web: { image, secrets: { KEY: 'a' } } })

@@ -43,6 +43,32 @@ test.each(earlyFailures)('a failure in %s holds back one rollback', async (_, li
   expect(await shop.serves()).toBe('release 1')
 })
 
+test.each(['deploy --biuld', 'deploy --memory lots', 'deploy --ap shop', 'deploy --app'])(
+  'fnd %s holds back one rollback, unless a deploy follows',
+  async line => {
+    await using shop = await deployedTwice(fnd)
+    shop.user.write({ '.home/.profile': '' })
+    for (const target of [`${shop.app}/pay`, shop.app]) {
+      expect(await shop.user.fails(line)).toStartWith('2 ')
+      expect(await shop.user.ok(`rollback ${target}`)).toBe(`${target} was not changed\n`)
+    }
+    await shop.user.fails(line)
+    await shop.user.ok('deploy')
+    await shop.user.ok(`rollback ${shop.app}`)
+    expect(await shop.serves()).toBe('release 1')
+  },
+)
+
+test('a deploy of a project that cannot be found holds back one rollback', async () => {
+  await using shop = await deployedTwice(fnd)
+  shop.user.write({ '.home/.profile': '' })
+  await shop.user.fails('deploy missing.yaml --stage live')
+  for (const number of [2, 1]) {
+    await shop.user.ok(`rollback ${shop.app}`)
+    expect(await shop.serves()).toBe(`release ${number}`)
+  }
+})
+
 test('after a failure, the second rollback of a function goes back', async () => {
   await using shop = await deployedTwice(fnd)
   await shop.fail(unstartable)
@@ -155,6 +181,28 @@ test('--rollback-on-failure undoes its own changes, and holds no later rollback 
   await shop.user.ok(`rollback ${shop.app}`)
   expect(await shop.serves()).toBe('release 2')
 })
+
+test.each(['', ' --rollback-on-failure'])(
+  'undoing a failed deploy%s leaves an earlier one of a stopped service',
+  async flag => {
+    await using shop = await deployedTwice(fnd)
+    const more = '  idle:\n    code: idle\n    start: node server.js\n'
+    const files = (number: number, isBroken = false) => ({
+      ...stack(shop.app, isBroken ? 5 : 3, isBroken, more),
+      'idle/server.js': stack(shop.app, number)['web/server.js'] ?? '',
+    })
+    shop.user.write(files(3))
+    await shop.user.ok('deploy')
+    await shop.user.ok(`stop ${shop.app}/idle`)
+    shop.user.write(files(4))
+    await shop.user.ok('deploy')
+    await shop.fail(files(4, true), flag)
+    if (flag === '') await shop.user.ok(`rollback ${shop.app}`)
+    await shop.user.ok(`start ${shop.app}/idle`)
+    expect(await shop.serves()).toBe('release 3')
+    expect(await (await fetch(`${fnd.url}/t/${shop.app}/idle/`)).text()).toBe('web 4')
+  },
+)
 
 test('a failed deploy and its unchanged repeat are undone together', async () => {
   await using shop = await deployedStack(fnd)

@@ -1,4 +1,4 @@
-import { statSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { CliError } from '../../../base/cli-error.ts'
 import { configOf } from '../../../bundler/content.ts'
 import { gitCommitOf } from '../../access/git-commit.ts'
@@ -9,7 +9,7 @@ import { yesOption } from '../../consent/confirm.ts'
 import { addFnOptions } from '../../flags/function-options.ts'
 import { noWaitOption } from '../../flags/options.ts'
 import { findExisting } from '../../objects.ts'
-import type { CliCommand, Session } from '../../session.ts'
+import { type CliCommand, Session } from '../../session.ts'
 import { DeployAttempts } from '../attempts.ts'
 import { checkPathFlag } from '../flags/address-check.ts'
 import { addBuildOptions, addCodeOptions, refuseBuildFlags } from '../flags/code-options.ts'
@@ -19,6 +19,7 @@ import { warnOfCertificates } from '../report/certificates.ts'
 import { checkRollbackOnFailure } from '../rollback-on-failure.ts'
 import { withServerChecks } from '../server.ts'
 import type { DeployOptions } from '../types.ts'
+import { noteUnreportedFailure } from '../unreported-failure.ts'
 import type { Sources } from '../watch.ts'
 import { percentage } from './versions.ts'
 
@@ -83,6 +84,10 @@ export function addDeploy(program: CliCommand): void {
     .example('fnd deploy --image registry.example/pay:3 --app shop', 'a container, as shop/pay')
     .example('fnd deploy --stage production --prune', 'the project in this directory')
     .example('fnd deploy compose.yaml fnd.yaml', 'a Compose file, and one that overrides it')
+    .exitOverride(error => {
+      if (error.exitCode !== 0) noteUnreportedFailure(new Session(program.host, program.opts()))
+      throw error
+    })
     .run(deployAny)
 }
 
@@ -144,7 +149,8 @@ async function deployAny(
   more: readonly string[],
   flags: DeployOptions,
 ): Promise<void> {
-  const attempts = new DeployAttempts(session, flags)
+  const isGuessed = flags.app === undefined && !existsSync(path ?? '.')
+  const attempts = new DeployAttempts(session, { ...flags, isGuessed })
   const options: DeployOptions = { ...flags, expectation: 'running', deployAttempts: attempts }
   const once = await attempts.watch(async (): Promise<PreparedDeploy['deploy']> => {
     checkRollbackOnFailure(session, options)

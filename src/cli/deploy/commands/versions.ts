@@ -19,7 +19,9 @@ import { findRollout } from '../../outcome/rollouts.ts'
 import type { ShownAnnotations } from '../../output/schedule-text.ts'
 import { formatTable } from '../../output/table.ts'
 import type { CliCommand, Session } from '../../session.ts'
+import { DeployAttempts } from '../attempts.ts'
 import { watchSyncedFiles } from '../report/synced-files.ts'
+import { takeUnreportedFailure } from '../unreported-failure.ts'
 import { confirmRollback, listReleases, overridesFailure, rollBackApp } from './app-history.ts'
 import { findAppOrFn } from './app-or-fn.ts'
 
@@ -82,6 +84,8 @@ export function addVersions(program: CliCommand): void {
           })
         const name = to === undefined ? path : path.replace(/\/?$/, '/')
         const { app, fn } = await findAppOrFn(session, name, 'rollback')
+        if (takeUnreportedFailure(session) && (given ?? to) === undefined)
+          await new DeployAttempts(session, {}).begin(app.name)
         if (fn === undefined && given === undefined) return rollBackApp(session, app, to)
         if (fn === undefined)
           throw new CliError('usage', `a version belongs to one service: write ${app.name}/NAME`, {

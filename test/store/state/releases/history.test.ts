@@ -42,11 +42,13 @@ function openShop(version: number) {
     configure: (config: Record<string, string>, more = {}) =>
       run({ type: 'app.update', id: 'a', atMs, patch: { config }, ...more }),
     /** The releases that repeated rollbacks would reach. */
-    earlier: () =>
-      earlierReleasesOf(state.releases(app()), state.openDeploys(app())).map(({ number }) => {
+    earlier() {
+      const isChanged = state.openDeploys(app()).some(one => one.changed.length > 0)
+      return earlierReleasesOf(state.releases(app()), isChanged, () => false).map(({ number }) => {
         const { app: own, fns } = state.releaseContent(app(), number)
         return [number, ...fns.map(({ fn }) => fn.image), ...Object.values(own.config)].join(' ')
-      }),
+      })
+    },
     [Symbol.dispose]: () => db[Symbol.dispose](),
   }
 }

@@ -19,6 +19,12 @@ function lastServedOf({ releases }: Model): number | undefined {
   return last?.waitsFor.length === 0 ? releases.length - 1 : last?.previous
 }
 
+/** Undoing a failed deploy leads to the last release even if that waits for stopped services. */
+function isTarget({ releases, stopped }: Model, at: number): boolean {
+  const waitsFor = releases[at]?.waitsFor ?? []
+  return waitsFor.every(name => at === releases.length - 1 && stopped.includes(name))
+}
+
 /** The positions of the last release, and of those that have served before it, newest first. */
 function chainOf(releases: readonly Release[], at = releases.length - 1): number[] {
   const previous = releases[at]?.previous
@@ -59,8 +65,10 @@ export function deploy(model: Model, action: Deploy): Outcome[] {
     model.deploys += 1
     save(model).waitsFor = untriedSince(before, model)
   } else if (action.flag !== '--rollback-on-failure') model.hasFailed = true
-  else if (!Bun.deepEquals(before, model.app))
-    return goTo(model, lastServedOf(model) ?? 0).map(() => ({ ...outcome, kept: [] }))
+  else if (!Bun.deepEquals(before, model.app)) {
+    const target = chainOf(model.releases).find(at => isTarget(model, at))
+    return goTo(model, target ?? 0).map(() => ({ ...outcome, kept: [] }))
+  }
   return [outcome]
 }
 
@@ -160,8 +168,8 @@ export function rollBackApp(model: Model): Outcome[] {
   const target = chainOf(releases)
     .slice(isSaved(model) ? 1 : 0)
     .find(at => {
-      const { app: saved, waitsFor } = releases[at] as Release
-      return waitsFor.length === 0 && !goesForward(saved) && (canary || !Bun.deepEquals(app, saved))
+      const saved = (releases[at] as Release).app
+      return isTarget(model, at) && !goesForward(saved) && (canary || !Bun.deepEquals(app, saved))
     })
   return target === undefined ? [{ model, codes: [1], kept: namesOf(model) }] : goTo(model, target)
 }
