@@ -28,22 +28,27 @@ export function describeCommand(state: Reads, command: Command): Description {
 export function describeSteps(state: Reads, command: Command): Description[] {
   // A step may refer to what an earlier step of the batch creates.
   const created = new Map<string, string>()
-  const names = {
+  const appIdsOfCreated = new Map<string, string>()
+  const names: Names = {
     app: (id = '') => state.app(id)?.name ?? created.get(id) ?? '',
     fn: (id = '') => state.fn(id)?.name ?? created.get(id) ?? '',
+    appOfFn: id => names.app(state.fn(id ?? '')?.appId ?? appIdsOfCreated.get(id ?? '')),
   }
   return stepsIn(command).map(step => {
     if (step.type === 'app.create') created.set(step.app.id, step.app.name)
-    if (step.type === 'fn.create') created.set(step.fn.id, step.fn.name)
+    if (step.type === 'fn.create') {
+      created.set(step.fn.id, step.fn.name)
+      appIdsOfCreated.set(step.fn.id, step.fn.appId)
+    }
     return describeObject(state, names, step) ?? describeOther(state, names, step)
   })
 }
 
-type Names = Readonly<Record<'app' | 'fn', (id: string | undefined) => string>>
+type Names = Readonly<Record<'app' | 'fn' | 'appOfFn', (id: string | undefined) => string>>
 
 function describeObject(state: Reads, names: Names, step: Command): Description | undefined {
   const ofFn = (id: string, summary: string) => {
-    return { app: names.app(state.fn(id)?.appId), object: names.fn(id), summary }
+    return { app: names.appOfFn(id), object: names.fn(id), summary }
   }
   const ofTrigger = (trigger: { appId: string; fnId: string } | undefined, summary: string) => {
     return { app: names.app(trigger?.appId), object: names.fn(trigger?.fnId), summary }
