@@ -4,6 +4,7 @@
  */
 
 import { bundlesInSettings } from '../../model/images/stored-image.ts'
+import { parseSyslogUrl, usesLineFeeds } from '../../model/logs/syslog-url.ts'
 import type { Annotations, App, Fn, Trigger } from '../../model/objects.ts'
 import { isScheduleKey, schedulePrefix } from '../../model/schedules/schedule.ts'
 import { type ObjectKind, settingPrefix, settingVersions } from '../../model/settings/settings.ts'
@@ -50,7 +51,7 @@ interface Write {
   readonly old: WrittenFields | undefined
 }
 
-type WrittenFields = Partial<Pick<App & Fn & Trigger, 'annotations' | 'image'>>
+type WrittenFields = Partial<Pick<App & Fn & Trigger, 'annotations' | 'image' | 'syslogUrl'>>
 type Objects = Pick<Reads, ObjectKind>
 
 /** Unchanged values do not count, because Fn's tools send back what they read. */
@@ -107,6 +108,10 @@ function featuresOfWrite({ kind, fields, old }: Write): Feature[] {
   const features = Object.keys(fields)
     .filter(field => !releasedFields.includes(field))
     .map(field => ({ name: `the field ${field}`, since: ownCommandVersion }))
+  const url =
+    fields.syslogUrl === old?.syslogUrl ? undefined : parseSyslogUrl(fields.syslogUrl ?? '')
+  if (url?.ok && usesLineFeeds(url.target))
+    features.push({ name: 'framing=lf in the syslog URL', since: 13 })
   return [...features, ...settingFeatures(kind, fields.annotations ?? {}, old?.annotations ?? {})]
 }
 

@@ -95,6 +95,14 @@ test('removing a setting, or sending back what was read, needs no version', () =
   expect(newer(annotate({ 'fnd.io/open-invoke': 'false' }))).toHaveLength(1)
 })
 
+test('a syslog URL with line feeds waits for the nodes that would refuse it', () => {
+  const update = (syslogUrl: string) =>
+    newer({ type: 'app.update', id: 'A', atMs: 1, patch: { syslogUrl } })
+  expect(update('tcp://logs?framing=lf')).toEqual(['framing=lf in the syslog URL: 13'])
+  expect(update('tcp://logs?format=rfc3164')).toEqual([])
+  expect(update('')).toEqual([])
+})
+
 test('the commands within a batch are checked', () => {
   const annotations = { ...oldFn.annotations, 'fnd.io/schedule.daily': '{}' }
   const fn = { ...oldFn, image: 'new', annotations, added: 1 }
