@@ -71,6 +71,18 @@ export class BulkChanges {
     return { count, skipped, early }
   }
 
+  /** The number of calls that `change` would find. */
+  async count(filter: StateFilter): Promise<number> {
+    await this.#deps.linearize()
+    let count = 0
+    for (const lane of this.#deps.calls.lanesOf(filter)) {
+      const ids = await this.#find(lane, filter)
+      for (let at = 0; at < ids.length; at += callsMax, await Bun.sleep(0))
+        count += (await this.#stillMatching(ids.slice(at, at + callsMax), filter)).length
+    }
+    return count
+  }
+
   /** A redrive right after a removal would miss the calls that are still to be failed. */
   async #waitForOrphans(filter: CallFilter): Promise<void> {
     const { queue, calls, functions } = this.#deps

@@ -1,16 +1,22 @@
 /** The functions that calls belong to, including deleted ones: their names, limits and backlogs. */
-import { deliveryPolicy, orphanPolicy, type Policy, policyOf } from '../model/queue/retry-policy.ts'
+import {
+  deliveryPolicy,
+  orphanPolicy,
+  type Policy,
+  pausedSetting,
+  policyOf,
+} from '../model/queue/retry-policy.ts'
 import { isStopped } from '../model/services/stopped.ts'
 import { isOfferedAsTask } from '../model/settings/settings.ts'
 import type { QueueReads } from '../store/queue/reads.ts'
-import type { Reads, Routes } from '../store/state/state.ts'
+import type { FnRoute, Reads, Routes } from '../store/state/state.ts'
 import type { LaneLimits } from './dispatch.ts'
 import { fnIdOf, isDelivery } from './envelope.ts'
 import { StartRate } from './pacing/start-rate.ts'
 
 export interface QueueFunctionsDeps {
   readonly queue: Pick<QueueReads, 'function' | 'functions'>
-  readonly routes: Pick<Routes, 'fnById' | 'appByName'>
+  readonly routes: Pick<Routes, 'fnById' | 'appByName'> & { all(): Iterable<FnRoute> }
   readonly state: Pick<Reads, 'fns' | 'deletedFn'>
 }
 
@@ -91,8 +97,11 @@ export class QueueFunctions {
   }
 
   /** The functions that have calls in the queue. */
+  /** Lists the functions that have stored calls, or are paused. */
   backlogs(): FnBacklog[] {
     const fnIds = new Set(this.#deps.queue.functions().map(lane => fnIdOf(lane.fnId)))
+    for (const { fn } of this.#deps.routes.all())
+      if (fn.annotations[pausedSetting] === 'true') fnIds.add(fn.id)
     return Array.from(fnIds, fnId => {
       const { waiting: unfinished, failed } = this.#deps.queue.function(fnId)
       const { isPaused } = this.policyOf(fnId)

@@ -111,6 +111,9 @@ const backlogSchema = () =>
   )
 export type WireBacklog = Json<typeof backlogSchema>
 
+const countSchema = () =>
+  t.Object({ count: t.Number() }, { title: 'CallCount', description: 'How many calls match.' })
+
 const changedSchema = () =>
   t.Object(
     { count: t.Number(), skipped: t.Optional(t.Number()), early: t.Optional(t.Number()) },
@@ -217,6 +220,13 @@ export const callRoutes = group({ tag: 'Calls', isCounted: false, isRaw: true })
     note: 'An item has `fn_id`, `function`, the counts `unfinished` and `failed`, and whether it is `paused` or `deleted`.',
     response: json(listOf(backlogSchema)),
     errors: [404, 503],
+  },
+  'GET /fnd/v1/matching-calls': {
+    summary: 'Count the calls that a change with this filter would find',
+    note: 'The states must be all finished or all unfinished, and the default is `failed`.',
+    query: t.Object(filterQuery),
+    response: json(countSchema),
+    errors: [400, 404, 503],
   },
   'POST /fnd/v1/matching-calls/cancel': {
     summary: 'Cancel all calls that match',

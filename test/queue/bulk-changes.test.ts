@@ -1,7 +1,7 @@
 import { expect, test } from 'bun:test'
 import { BulkChanges } from '../../src/queue/bulk-changes.ts'
 import type { CallFilter } from '../../src/queue/call-filter.ts'
-import { QueuedCalls, type QueuedCallsDeps } from '../../src/queue/calls.ts'
+import { type ChangeOptions, QueuedCalls, type QueuedCallsDeps } from '../../src/queue/calls.ts'
 import { digest } from '../../src/queue/envelope.ts'
 import type { QueueCommand } from '../../src/store/queue/commands.ts'
 import { aCall, limits } from '../store/queue/calls.ts'
@@ -38,7 +38,7 @@ function setUp() {
     }
     return numbers
   }
-  return { queue, find, bulk: new BulkChanges({ queue, calls, functions, linearize }) }
+  return { queue, calls, find, bulk: new BulkChanges({ queue, calls, functions, linearize }) }
 }
 
 test('a search finds each matching call once, across pages', async () => {
@@ -48,6 +48,29 @@ test('a search finds each matching call once, across pages', async () => {
     Array.from({ length: 250 }, (_, at) => 2490 - at * 10),
   )
   expect(await find({ key: 'other' })).toEqual([])
+})
+
+test('calls are counted beyond a page, as a change would find them', async () => {
+  const { bulk } = setUp()
+  const fnIds = undefined
+  expect(await bulk.count({ fnIds, states: ['waiting'] })).toBe(2497)
+  expect(await bulk.count({ fnIds, states: ['waiting'], key: 'müller' })).toBe(250)
+  expect(await bulk.count({ fnIds, states: ['failed'] })).toBe(0)
+})
+
+test('a change that loses a race is recorded as refused, after its attempt', async () => {
+  const { calls } = setUp()
+  const records: string[] = []
+  const options: ChangeOptions = {
+    auditOf: (_, ids) => void records.push(`cancel ${ids}`),
+    recordRefusal: async (_, ids) => void records.push(`refused ${ids}`),
+  }
+  const id = idOf(7)
+  // Both requests have read the call before either has changed it.
+  const waiting = await calls.get(id)
+  await calls.change('cancel', waiting, options)
+  await expect(calls.change('cancel', waiting, options)).rejects.toThrow()
+  expect(records).toEqual([`cancel ${id}`, `cancel ${id}`, `refused ${id}`])
 })
 
 test('waiting calls are cancelled without the running ones, and move in their order', async () => {

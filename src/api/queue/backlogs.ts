@@ -6,7 +6,7 @@ import type { FnBacklog } from '../../queue/functions.ts'
 import type { FilterQuery, WireBacklog } from '../../wire/calls.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse } from '../objects/json.ts'
-import { changeFilterFrom } from './filter.ts'
+import { changeFilterFrom, countFilterFrom } from './filter.ts'
 import { type CallsApiDeps, changeBy, mustRoute, seesFn, withinApp } from './routes.ts'
 
 export interface BacklogsApiDeps extends CallsApiDeps {
@@ -59,6 +59,12 @@ export function backlogsApi(deps: BacklogsApiDeps): RouteHandlers {
       const adminRequest = deps.guard.adminRequestOf(request)
       const backlogs = functions.backlogs().filter(({ name }) => seesFn(adminRequest, name))
       return jsonResponse({ items: backlogs.map(backlogToWire) })
+    },
+    'GET /fnd/v1/matching-calls': async ({ request, query }) => {
+      const filter = countFilterFrom(query)
+      await linearize()
+      const own = withinApp(deps, deps.guard.adminRequestOf(request), filter)
+      return jsonResponse({ count: await bulk.count(own) })
     },
     'POST /fnd/v1/matching-calls/cancel': change('cancel'),
     'POST /fnd/v1/matching-calls/redrive': change('redrive'),

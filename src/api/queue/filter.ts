@@ -19,6 +19,12 @@ export function changeFilterFrom(type: ChangeType, query: FilterQuery) {
   throw invalidField('state', `must be among ${possible.join(', ')} to ${type} calls`)
 }
 
+/** The filter of whichever change its states allow. */
+export function countFilterFrom(query: FilterQuery): ReturnType<typeof changeFilterFrom> {
+  const [first] = statesFrom(query.state ?? 'failed')
+  return changeFilterFrom(unfinishedStates.some(one => one === first) ? 'cancel' : 'drop', query)
+}
+
 function statesFrom(text: string): ShownState[] {
   return text.split(',').flatMap(name => {
     const states = stateNames.get(name.trim())

@@ -175,6 +175,7 @@ export const samples: readonly Sample[] = [
   ['POST /fnd/v1/calls/{cancelled}/replay', 'deploy app', { input: 'SECRET-INPUT' }],
   ['POST /fnd/v1/calls/{cancelled}/drop', 'deploy app'],
   ['GET /fnd/v1/queues', 'read any'],
+  ['GET /fnd/v1/matching-calls?fn_id={fn}', 'deploy app'],
   ['POST /fnd/v1/matching-calls/cancel?fn_id={fn}', 'deploy app'],
   ['POST /fnd/v1/matching-calls/redrive?fn_id={fn}&state=cancelled', 'deploy app'],
   ['POST /fnd/v1/matching-calls/drop?fn_id={fn}&state=cancelled', 'deploy app'],

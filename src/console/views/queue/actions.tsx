@@ -78,9 +78,10 @@ function Bulk({ change, filter, params, total }: BulkProps) {
   const key = filter.key ? ` with the key ${filter.key}` : ''
   const own = identity.value?.app
   const owner = filter.fn ?? (own ? `the app ${own}` : 'all apps')
-  const list = api('GET /fnd/v1/calls', { query: { ...params, per_page: 100 } })
-  const page = useQuery(total === undefined ? list : undefined)
-  const found = total ?? page.data?.items.length
+  const target = api('GET /fnd/v1/matching-calls', { query: params })
+  // The server reads every call to count them.
+  const matches = useQuery(total === undefined ? target : undefined, { everyMs: 30_000 })
+  const found = total ?? matches.data?.count
   const run = async (attempt: Attempt): Promise<string> => {
     const { count, skipped } = await attempt.change(`POST /fnd/v1/matching-calls/${change}`, {
       query: params,
@@ -88,19 +89,23 @@ function Bulk({ change, filter, params, total }: BulkProps) {
     const left = skipped ? `. Left ${counted(skipped, 'call')} of deleted functions` : ''
     return `${done}: ${counted(count, 'call')}${left}`
   }
-  const amount = found === undefined ? '…' : counted(found, 'call')
   return (
     <Action
       title={`${verb} all ${filter.state} calls of ${owner}${key}?`}
       verb={`${verb} all`}
       isDestructive
-      isLoading={found === undefined && !page.error}
+      isLoading={found === undefined && !matches.error}
       command={commands.changeCalls(change, filter)}
       run={run}
     >
       <p>
-        This applies to every call that matches, which is now{' '}
-        <strong>{page.data?.next_cursor ? `at least ${amount}` : amount}</strong>. {effect}
+        This applies to every call that matches
+        {found !== undefined && (
+          <>
+            , which is now <strong>{counted(found, 'call')}</strong>
+          </>
+        )}
+        . {effect}
       </p>
     </Action>
   )

@@ -38,7 +38,7 @@ export function Queue() {
   const found = useFnNamed(fn)
   // A deleted function keeps its calls under its name.
   const stored = (queues.data?.items ?? []).filter(one => !fn || (one.function ?? one.fn_id) === fn)
-  const rows = useWithEmptyQueue(stored, found.data)
+  const rows = withEmptyQueue(stored, found.data)
   const ids = new Set([found.data?.fn_id ?? [], ...rows.map(one => one.fn_id)].flat())
   const fnIds = fn ? [...ids].sort().join() || undefined : ''
   const ages = new Map(top.data?.items.map(one => [one.fn_id, one.queue_oldest_ms]))
@@ -76,14 +76,14 @@ export function Queue() {
   )
 }
 
-/** The server lists only the functions that have stored calls, but any can be paused. */
-function useWithEmptyQueue(rows: WireBacklog[], fn: WireFnMatch | undefined): WireBacklog[] {
-  const lacking = rows.some(one => one.fn_id === fn?.fn_id) ? undefined : fn
-  const { data } = useQuery(lacking && api('GET /v2/fns/:fn_id', { fn_id: lacking.fn_id }))
-  if (!lacking || !data) return rows
-  const paused = data.annotations?.['fnd.io/paused'] === true
-  const { fn_id, function: name } = lacking
-  return [...rows, { fn_id, function: name, deleted: false, paused, unfinished: 0, failed: 0 }]
+/** The server leaves out a queue that is empty and not paused, but any can be paused. */
+function withEmptyQueue(rows: WireBacklog[], fn: WireFnMatch | undefined): WireBacklog[] {
+  if (fn === undefined || rows.some(one => one.fn_id === fn.fn_id)) return rows
+  const { fn_id, function: name } = fn
+  return [
+    { fn_id, function: name, deleted: false, paused: false, unfinished: 0, failed: 0 },
+    ...rows,
+  ]
 }
 
 type Ages = ReadonlyMap<string, number>
