@@ -76,9 +76,10 @@ export function makeApi(deps: ApiDeps): AnyElysia {
     handler: { standardHostname: deps.config.tls !== undefined },
   })
   const count = new RequestCount(deps.counterOf)
-  app.onError(({ error, request, route }) =>
-    count.countFailure(request, route, mapError(error, request)),
-  )
+  app.onError(({ error, request, route }) => {
+    deps.guard.recordFailure(request, error)
+    return count.countFailure(request, route, mapError(error, request))
+  })
   for (const router of adminRouters(deps, count)) app.use(router)
   const docs = docsApi(async () => {
     const { openApiDocument } = await import('./openapi.ts')

@@ -42,6 +42,12 @@ test('each deploy is a row, and so is an attempt that failed', () => {
   ])
 })
 
+test('a release command that failed is not hidden in the next deploy', () => {
+  const release = (summary: string) => `0 ci fn.release shop/pay ${summary}`
+  const lines = ['started', 'failed', 'started', 'done'].map(release)
+  expect(rowsOf(...lines, deploy)).toEqual(['5 4 3', '2 1'])
+})
+
 test("a project's deploy is one row", () => {
   const rows = rowsOf(
     upload,

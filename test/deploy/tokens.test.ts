@@ -100,7 +100,10 @@ test("a project's trial starts and deletions are found by the function's name", 
   await work.ok('deploy blog --no-check')
   work.write({ 'blog/app.yaml': project('boom: {code: boom.ts}') })
   expect(await work.fails('deploy blog')).toContain('boom')
-  expect(await work.json('audit blog/boom')).toMatchObject([{ action: 'fn.trial' }])
+  expect(await work.json('audit blog/boom')).toMatchObject([
+    { action: 'fn.trial', summary: expect.stringMatching(/^failed \(/) },
+    { action: 'fn.trial', summary: '' },
+  ])
 
   work.write({ 'blog/app.yaml': project('a: {code: a.ts}') })
   expect(await work.ok('deploy blog --no-check')).toMatch(

@@ -45,6 +45,7 @@ import {
   whyPortNeedsAdmin,
   withoutAdminSettings,
 } from './reach.ts'
+import { RecordedWork } from './recorded-work.ts'
 import {
   notFoundCodes,
   type Owners,
@@ -93,6 +94,8 @@ export class AdminRequest {
   parts: RequestParts
   /** While this is set, the request's changes are a part of a deploy or a rollback. */
   deployMark: DeployMark | undefined
+  /** Set if the route's rule has `firstRecord`. The guard records an error that is thrown. */
+  work: RecordedWork | undefined
   readonly rollouts: RequestRollouts
   readonly #deps: AdminRequestDeps
   readonly #route: string
@@ -345,15 +348,32 @@ export class AdminRequest {
     return this.propose(command).catch(error => this.#continueWithoutRecord(error, describe()))
   }
 
-  /** Writes a record in an entry of its own. */
-  async record(what?: Partial<Description>, action?: string): Promise<void> {
+  /** Writes a record in an entry of its own. Its outcome can be added through the result. */
+  async record(what?: Partial<Description>, action?: string): Promise<RecordedWork> {
+    const { state, auditor } = this.#deps
     const audit = this.audit(what, action)
-    if (audit === undefined) return
+    if (audit === undefined) return new RecordedWork(auditor, undefined)
     try {
-      const outcome = await this.#deps.state.propose({ type: 'audit.record', audit })
+      const outcome = await state.propose({ type: 'audit.record', audit })
       if (!outcome.ok) throw new FndError(outcome.code)
+      return new RecordedWork(auditor, audit)
     } catch (error) {
-      this.#continueWithoutRecord(error, audit)
+      return new RecordedWork(auditor, this.#continueWithoutRecord(error, audit))
+    }
+  }
+
+  /** Records the work, runs it, and adds a second record if it fails. */
+  async runRecorded<T>(
+    what: Partial<Description>,
+    work: () => Promise<T>,
+    action?: string,
+  ): Promise<T> {
+    const recorded = await this.record(what, action)
+    try {
+      return await work()
+    } catch (error) {
+      await recorded.failed(error)
+      throw error
     }
   }
 

@@ -64,7 +64,7 @@ export class Auditor {
 
   /** Writes in the background. A token that is refused in a loop must not displace the log. */
   recordRefusal(request: HttpRequest, identity: Identity, what: Description): void {
-    const { state, clock, log } = this.#deps
+    const { clock } = this.#deps
     if (identity.token === undefined) return
     const nowMs = clock.monotonicMs()
     const window = this.#refusals.getOrInsert(identity.token, {
@@ -82,7 +82,18 @@ export class Auditor {
     Object.assign(window, { count: window.count + 1, omitted: 0 })
     const summary = what.summary + before
     const audit = this.#recordOf(request, identity, 'refused', { ...what, summary })
-    state.propose({ type: 'audit.record', audit }).catch(error => {
+    void this.#write(audit)
+  }
+
+  /** The outcome is recorded even if the token has been revoked since the first record. */
+  recordOutcome({ tokenId: _, ...first }: Audit, summary: string): Promise<void> {
+    const atMs = this.#deps.clock.nowMs()
+    return this.#write({ ...first, atMs, summary: shorten(summary, summaryLengthMax) })
+  }
+
+  async #write(audit: Audit): Promise<void> {
+    const { state, log } = this.#deps
+    await state.propose({ type: 'audit.record', audit }).catch(error => {
       if (!(error instanceof FndError)) throw error
       log.warn({ audit, reason: error.message }, 'cannot write an audit record')
     })

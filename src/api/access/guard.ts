@@ -109,6 +109,11 @@ export class Guard implements CallTokens {
     return this.#adminRequests.get(request)
   }
 
+  /** Corrects a record that was written before the request failed. It writes in the background. */
+  recordFailure(request: Request, error: unknown): void {
+    void this.#adminRequests.get(request)?.work?.failed(error)
+  }
+
   /** For a request by a signed URL that asks for more than the URL permits. */
   async requireToken(request: Request): Promise<AdminRequest> {
     const parts = this.#signed.get(request)
@@ -187,7 +192,7 @@ export class Guard implements CallTokens {
   }
 
   async #prepare(adminRequest: AdminRequest, body: unknown): Promise<void> {
-    const { scope, isRecordedFirst } = adminRequest.rule
+    const { scope, firstRecord } = adminRequest.rule
     adminRequest.parts = { ...adminRequest.parts, body }
     if (adminRequest.app !== undefined) {
       for (const reference of referencesOf(scope, adminRequest.parts))
@@ -196,7 +201,8 @@ export class Guard implements CallTokens {
     // A body can take long to arrive, and the admin token may go on without a log entry.
     const error = this.#deps.authorizer.adminValidityOf(adminRequest.identity)?.error()
     if (error !== undefined) throw error
-    if (isRecordedFirst) await adminRequest.record()
+    if (firstRecord !== undefined)
+      adminRequest.work = await adminRequest.record({ summary: firstRecord })
   }
 
   /** Undefined for a credential that cannot end. */

@@ -4,6 +4,7 @@
  */
 import type { Role } from '../../model/access.ts'
 import type { RouteKey } from '../../wire/routes.ts'
+import { startedSummary } from './recorded-work.ts'
 import {
   allApps,
   inBody,
@@ -29,8 +30,8 @@ export interface Rule {
   readonly action?: string
   /** The action instead, for a project with `is_single`. */
   readonly singleAction?: string
-  /** The route proposes nothing, so its record gets a log entry of its own before it runs. */
-  readonly isRecordedFirst?: true
+  /** The summary of a record that gets a log entry of its own, before the route runs. */
+  readonly firstRecord?: string
   /** A call's signed URL replaces the token. */
   readonly acceptsSignature?: true
   /** The route is for monitoring, and `scrapers.ts` says who gets it without the usual check. */
@@ -47,7 +48,9 @@ const needs =
 const read = needs('read')
 const deploy = needs('deploy')
 const admin = (action?: string) => needs('admin')(allApps, action)
-const first = (rule: Rule): Rule => ({ ...rule, isRecordedFirst: true })
+const first = (rule: Rule): Rule => ({ ...rule, firstRecord: '' })
+/** For long work, whose handler also records a success. */
+const started = (rule: Rule): Rule => ({ ...rule, firstRecord: startedSummary })
 const signed = (rule: Rule): Rule => ({ ...rule, acceptsSignature: true })
 const monitoring: Rule = { ...read(allApps), isMonitoring: true }
 
@@ -115,9 +118,9 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
     ...deploy(inBody('name', 'name'), 'app.deploy'),
     singleAction: 'fn.deploy',
   },
-  'POST /fnd/v1/deploys/release': first(deploy(inBody('app', 'name'), 'fn.release')),
+  'POST /fnd/v1/deploys/release': started(deploy(inBody('app', 'name'), 'fn.release')),
   'POST /fnd/v1/projects/release': {
-    ...first(deploy(inBody('name', 'name'), 'app.release')),
+    ...started(deploy(inBody('name', 'name'), 'app.release')),
     singleAction: 'fn.release',
   },
   'POST /fnd/v1/deploy-locks/:app': deploy(appName),
@@ -213,6 +216,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'POST /fnd/v1/calls/:call_id/replay': deploy([...call, ...target], 'calls.redrive'),
   'POST /fnd/v1/calls/:call_id/drop': deploy(call, 'calls.drop'),
   'GET /fnd/v1/queues': read(limitedByHandler),
+  'GET /fnd/v1/matching-calls': deploy(someFns),
   'POST /fnd/v1/matching-calls/cancel': deploy(someFns, 'calls.cancel'),
   'POST /fnd/v1/matching-calls/redrive': deploy([...someFns, ...target], 'calls.redrive'),
   'POST /fnd/v1/matching-calls/drop': deploy(someFns, 'calls.drop'),
@@ -238,11 +242,11 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
 
   // Off-site backups.
   'GET /fnd/v1/offsite': read(allApps),
-  'PUT /fnd/v1/offsite': first(admin('offsite.enable')),
+  'PUT /fnd/v1/offsite': started(admin('offsite.enable')),
   'DELETE /fnd/v1/offsite': admin('offsite.disable'),
-  'POST /fnd/v1/offsite/run': first(admin('offsite.run')),
-  'POST /fnd/v1/offsite/verify': first(admin('offsite.verify')),
-  'POST /fnd/v1/offsite/release': first(admin('offsite.release')),
+  'POST /fnd/v1/offsite/run': started(admin('offsite.run')),
+  'POST /fnd/v1/offsite/verify': started(admin('offsite.verify')),
+  'POST /fnd/v1/offsite/release': started(admin('offsite.release')),
 
   // The webhook.
   'GET /fnd/v1/webhook': admin(),
@@ -272,7 +276,7 @@ const adminRules: Readonly<Record<RouteKey, Rule>> = {
   'DELETE /fnd/v1/join-tokens': admin('join-token.revoke'),
   'DELETE /fnd/v1/join-tokens/:id': admin('join-token.revoke'),
   'POST /fnd/v1/backup/saved': admin('backup.saved'),
-  'GET /fnd/v1/backup': first(admin('backup.download')),
+  'GET /fnd/v1/backup': started(admin('backup.download')),
   'GET /fnd/v1/certificates': read(allApps),
   'POST /fnd/v1/fns/:fn_id/certificates': deploy(fn),
   'POST /fnd/v1/certificates/:name/renew': admin('certificate.renew'),

@@ -12,7 +12,7 @@ import {
 } from '../../model/offsite.ts'
 import type { JobRequest } from '../../offsite/methods.ts'
 import type { OffsiteService } from '../../offsite/service.ts'
-import type { OffsiteEvent } from '../../wire/operations/offsite.ts'
+import type { OffsiteEvent, WireOffsite } from '../../wire/operations/offsite.ts'
 import { type AdminDeps, deletedResponse } from '../admin.ts'
 import type { RouteHandlers } from '../handlers.ts'
 import { jsonLinesHeaders, jsonResponse } from '../objects/json.ts'
@@ -33,13 +33,16 @@ export function offsiteApi(
     if (!state.hasOffsite()) throw new FndError('offsite-not-enabled')
     holdConnection(request)
     const service = await load()
+    const { work } = guard.adminRequestOf(request)
     const events = writeJsonLines<OffsiteEvent>(async writer => {
       try {
         const result = await service.follow(kind, progress => {
           if (!writer.isBacklogged) writer.write({ progress })
         })
+        await work?.done(remarkOf(kind, result))
         writer.write({ result })
       } catch (cause) {
+        await work?.failed(cause)
         writer.write({ failure: asFndError(cause, { operation: 'off-site backup' }).message })
       }
     })
@@ -82,6 +85,11 @@ export function offsiteApi(
     'POST /fnd/v1/offsite/verify': ({ request }) => respondWithJob(request, 'verify'),
     'POST /fnd/v1/offsite/release': ({ request }) => respondWithJob(request, 'release'),
   }
+}
+
+function remarkOf(kind: JobRequest['kind'], { gaps, damaged }: WireOffsite): string | undefined {
+  if (kind === 'run' && gaps.length > 0) return 'incomplete'
+  return kind === 'verify' && damaged.length > 0 ? 'found damage' : undefined
 }
 
 function checkCredential(field: string, value: string): string {

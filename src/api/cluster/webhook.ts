@@ -39,6 +39,7 @@ export function webhookApi(service: WebhookService, deps: WebhookApiDeps): Route
     'POST /fnd/v1/webhook/test': async ({ request }) => {
       holdConnection(request)
       const failure = (await service.test()) ?? null
+      if (failure !== null) await guard.adminRequestOf(request).work?.failed()
       return jsonResponse({ delivered: failure === null, failure })
     },
   }

@@ -93,6 +93,6 @@ export async function recordUpload(
   hash: string,
 ) {
   const { app } = adminRequest
-  if (app === undefined) return adminRequest.record({ object: hash })
+  if (app === undefined) return void (await adminRequest.record({ object: hash }))
   await adminRequest.propose({ type: 'bundle.upload', app, hash, atMs: clock.nowMs() })
 }

@@ -75,6 +75,7 @@ export function imagesApi(deps: ImagesDeps): RouteHandlers {
       const work = body.store
         ? storeImage(deps, spec, request)
         : images.prepare(spec, Boolean(pull), body.local_digest)
+      work.catch(cause => deps.guard.adminRequestOf(request).work?.failed(cause))
       const stream = progressStream(images, work, spec)
       return new Response(stream, {
         headers: jsonLinesHeaders,

@@ -136,6 +136,7 @@ async function runUnderLock(
 ): Promise<void> {
   const { deployLocks } = deps
   const { signal } = writer
+  const { work } = deps.guard.adminRequestOf(request)
   const run = async (lost: AbortSignal): Promise<void> => {
     const plan = makePlan()
     const own = withAdminRequest(deps, request)
@@ -150,6 +151,7 @@ async function runUnderLock(
     const ended = AbortSignal.any([signal, lost])
     if (jobs) await deps.wantedFiles.storeForJobs(own.adminRequest, plan, jobs)
     const end = await deps.runReleases(plan, withSignal(writer, ended))
+    await (end.event === 'done' ? work?.done() : work?.failed())
     if (end.event !== 'done' || ended.aborted) await putFilesBack(own, plan, id, writer)
     if (jobs) {
       // A failure is recorded again, because another job may have ended the attempt meanwhile.
@@ -166,6 +168,7 @@ async function runUnderLock(
     const waiting = { signal, onWait: () => writer.write({ event: 'waiting' }) }
     await deployLocks.holdDuring(lockRequestOf(deps, request, app, 'release'), waiting, run)
   } catch (error) {
+    await work?.failed(error)
     if (!(error instanceof FndError)) throw error
     writer.write({ event: 'failed', message: error.message })
   }
@@ -185,7 +188,10 @@ export function releasesApi(
     const names = (input.dry_run ? [] : draft.changedFns.filter(hasRelease)).map(fn => fn.name)
     if (names.length > 0 || input.is_single)
       await own.adminRequest.review({ type: 'batch', commands: draft.commands })
-    if (names.length === 0) return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
+    if (names.length === 0) {
+      await own.adminRequest.work?.done('no command was run')
+      return new Response('{"event":"done"}\n', { headers: jsonLinesHeaders })
+    }
     announceRestarts(own, draft)
     if (draft.redis === 'enable') await enableRedis(own, draft)
     await noteDeploy(own, input.name, { isAttempt: true })

@@ -18,10 +18,11 @@ export function execApi(oneOffs: OneOffs, guard: AdminDeps['guard']): RouteHandl
     start: () => Promise<ReadableStream<Uint8Array>>,
   ): Promise<Response> => {
     refuseBrowser(request)
-    await guard.adminRequestOf(request).record({ summary })
-    holdConnection(request)
-    markEndless(request)
-    return new Response(await start(), { headers: jsonLinesHeaders })
+    return await guard.adminRequestOf(request).runRecorded({ summary }, async () => {
+      holdConnection(request)
+      markEndless(request)
+      return new Response(await start(), { headers: jsonLinesHeaders })
+    })
   }
   return {
     'POST /fnd/v1/fns/:fn_id/exec': ({ params, body: { command, terminal }, request }) => {

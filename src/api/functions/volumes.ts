@@ -1,6 +1,6 @@
 /** The routes of `fnd volumes`. */
 
-import { FndError, ignoreOperational, invalidParameter } from '../../base/errors.ts'
+import { FndError, invalidParameter } from '../../base/errors.ts'
 import { streamOf } from '../../base/streams/adapters.ts'
 import { bodyChunks } from '../../http/read-body.ts'
 import { holdConnection } from '../../http/server/request.ts'
@@ -156,19 +156,11 @@ function wrappersOf(volumes: Volumes, { guard }: Deps) {
     work: (operations: OperatorCommands, name: string) => Promise<T>,
   ): Promise<T> => {
     const [app, object] = [String(params.app), String(params.fn)]
-    const adminRequest = guard.adminRequestOf(request)
-    await adminRequest.record({ app, object, summary })
-    holdConnection(request)
-    try {
+    return await guard.adminRequestOf(request).runRecorded({ app, object, summary }, async () => {
+      holdConnection(request)
       const operations = await volumes.operations()
       return await work(operations, await operations.nameOf(`${app}/${object}`))
-    } catch (error) {
-      if (error instanceof FndError) {
-        const failure = `failed (${error.code}) ${summary}`.trim()
-        await adminRequest.record({ app, object, summary: failure }).catch(ignoreOperational)
-      }
-      throw error
-    }
+    })
   }
   /** For work during which everything that mounts the volume stops. */
   const reviewed =

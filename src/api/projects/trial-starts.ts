@@ -43,11 +43,11 @@ export async function runTrialStarts(
     }
     // A trial start is audited, because the code gets the app's secrets and its failure is shown to
     // the caller.
-    await deps.adminRequest.record({ app: plan.app.name, object: fn.name }, 'fn.trial')
+    const what = { app: plan.app.name, object: fn.name }
     const wanted = { ...given, detect: !hasKnownMode(fn) }
-    const { trial, found } = await runTrialStart(deps, plan, fn, wanted).catch(error =>
-      Promise.reject(blameFn(plan.input, fn.name, error)),
-    )
+    const { trial, found } = await deps.adminRequest
+      .runRecorded(what, () => runTrialStart(deps, plan, fn, wanted), 'fn.trial')
+      .catch(error => Promise.reject(blameFn(plan.input, fn.name, error)))
     if (signal.aborted) throw new FndError('client-gone')
     trials.set(fn.name, trial)
     functions.push(found)

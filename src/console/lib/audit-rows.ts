@@ -35,10 +35,15 @@ function isDerived({ action, summary }: WireAuditRecord): boolean {
   return action.startsWith('fn.') && /^(v\d+ deployed|changed|deleted) by [\w.]+$/.test(summary)
 }
 
+/** Whether the record says that its action did not take effect. */
+export function hasFailed({ action, summary }: WireAuditRecord): boolean {
+  return action === 'refused' || /^failed(?:$| \()/.test(summary)
+}
+
 function prepares(record: WireAuditRecord, { main, records }: AuditRow): boolean {
   const next = records.findLast(one => !isDerived(one)) ?? main
   const stage = stageOf(record)
-  if (stage === undefined || stage === commit) return false
+  if (stage === undefined || stage === commit || hasFailed(record)) return false
   // A trial before an upload belongs to an earlier attempt.
   if (stage > (stageOf(next) ?? 0)) return false
   return Date.parse(next.time) - Date.parse(record.time) <= gapMsMax

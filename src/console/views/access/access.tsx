@@ -1,5 +1,5 @@
 import { auditTarget } from '../../../base/format.ts'
-import { type AuditRow, auditPageOf } from '../../lib/audit-rows.ts'
+import { type AuditRow, auditPageOf, hasFailed } from '../../lib/audit-rows.ts'
 import { commands } from '../../lib/commands.ts'
 import { localTime } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'
@@ -59,9 +59,7 @@ function Summary({ main, records }: AuditRow) {
 const columns: Column<AuditRow>[] = [
   {
     title: 'Action',
-    cell: ({ main: { action } }) => (
-      <Badge tone={action === 'refused' ? 'bad' : 'neutral'}>{action}</Badge>
-    ),
+    cell: ({ main }) => <Badge tone={hasFailed(main) ? 'bad' : 'neutral'}>{main.action}</Badge>,
   },
   { title: 'Actor', cell: ({ main }) => <span class="name">{main.actor}</span> },
   {
