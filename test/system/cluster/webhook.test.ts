@@ -1,6 +1,7 @@
 /** The webhook of a real cluster, in real time. */
 
 import { expect, test } from 'bun:test'
+import type { Message } from '../../../src/webhook/message.ts'
 import { LocalCluster } from '../../cluster-e2e/local-cluster.ts'
 import { Workspace } from '../../deploy/workspace.ts'
 import { Fnd } from '../../e2e/fnd.ts'
@@ -19,6 +20,22 @@ test.concurrent('the loss and the return of the quorum are each reported once', 
   await Promise.all(cluster.nodes.map(node => node.start()))
   await until(() => events().length > 1, 'the return is reported', 180_000)
   expect(events()).toEqual(['+no-quorum', '-no-quorum'])
+}, 360_000)
+
+test.concurrent('a service that responds with 5xx is reported', async () => {
+  await using receiver = new Receiver()
+  await using fnd = await Fnd.start()
+  using work = new Workspace(fnd, {
+    Procfile: 'web: node web.js',
+    'web.js': `require('http').createServer(({ url }, response) =>
+      response.writeHead(url === '/cart' ? 500 : 200).end()).listen(process.env.PORT)`,
+  })
+  await work.ok(`webhook set ${receiver.url}`)
+  await work.ok('deploy . --app shop --name web')
+  for (let at = 0; at < 25; at++) expect(await work.get('/t/shop/web/cart')).toBe('500')
+  const isReported = ({ text }: Message) => /shop\/web has responded to most.*5xx/.test(text)
+  await until(() => receiver.messages.some(isReported), 'the errors are reported', 120_000)
+  expect(receiver.events).toContain('+service-errors')
 }, 360_000)
 
 test.concurrent('a service that is down is reported once, also across a restart', async () => {
