@@ -33,6 +33,16 @@ test.each<[string, Partial<WireRankedFn>[] | undefined, string]>([
   expect(`${state}: ${title}`).toBe(expected)
 })
 
+test.each(['primary-unavailable', 'queue-full'])(
+  'a cluster with %s is not called healthy',
+  code => {
+    expect(headlineOf({ health: 'healthy', warnings: [{ code }] }, [])).toEqual({
+      state: 'warning',
+      title: 'The cluster works, with 1 warning',
+    })
+  },
+)
+
 test('the earlier errors of a service are a figure, and not its state', () => {
   const fn = { fn_id: 'a', function: 'shop/web', calls: 900, queue_failed: 0, ...failing }
   const fns = [fn as WireRankedFn]

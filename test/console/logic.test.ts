@@ -40,6 +40,7 @@ test.each(odd)('every command parses, and passes %j on unchanged', async word =>
   const filter = { fn: word, state: 'failed', key: word }
   const lines: Record<Exclude<keyof typeof commands, 'join'>, string[]> = {
     functions: [commands.functions(word)],
+    renewCertificate: [commands.renewCertificate(word)],
     showApp: [commands.showApp(word)],
     setQuota: [commands.setQuota(word, '512'), commands.setQuota(word, '')],
     enableRedis: [commands.enableRedis(word)],

@@ -105,6 +105,7 @@ export const commands = {
   schedules: () => fnd('schedules list'),
   schedule: (verb: 'run' | 'pause' | 'resume', fn: string, name: string) =>
     fnd(`schedules ${verb}`, [fn, name]),
+  renewCertificate: (name: string) => fnd('certs renew', [name]),
   nodes: () => fnd('nodes usage'),
   node: (verb: 'drain' | 'undrain' | 'transfer', id: number) => fnd(`nodes ${verb}`, [String(id)]),
   joinToken: (ttl: string) => fnd('join-tokens create', [], { ttl }),

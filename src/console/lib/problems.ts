@@ -127,7 +127,10 @@ export function headlineOf(
     const rest = warnings.length > 0 ? `, and the cluster has ${warned}` : ''
     return { state, title: `${subjectOf(names)} ${problem}${rest}` }
   }
-  if (health !== 'healthy') return { state: health, title: `The cluster works, with ${warned}` }
+  const title = `The cluster works, with ${warned}`
+  if (health !== 'healthy') return { state: health, title }
+  // The server leaves an app's trouble out of the health, so that scripts can upgrade the nodes.
+  if (warnings.length > 0) return { state: 'warning', title }
   if (fns === undefined) return { state: 'unknown', title: 'The nodes are up' }
   const failed = fns.reduce((sum, fn) => sum + fn.queue_failed, 0)
   if (failed > 0)

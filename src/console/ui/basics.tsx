@@ -55,6 +55,7 @@ const tones: Readonly<Record<string, Tone>> = {
   'change-failed': 'bad',
   'queue-behind': 'warn',
   'failed-calls': 'warn',
+  warning: 'warn',
 }
 
 export function toneOf(state: string): Tone {

@@ -51,7 +51,8 @@ function NextStarts({
   of: WireSchedule
 }) {
   if (paused) return <State of="paused" />
-  const times = starts.map(at => shortTime(at, zone, nowMs.peek()))
+  // A line may break between two times, but not inside one.
+  const times = starts.map(at => shortTime(at, zone, nowMs.peek()).replaceAll(' ', '\u00a0'))
   return (
     <div class="lines">
       <Time at={starts[0]} absent="Never" />
@@ -109,7 +110,7 @@ const columns = (): (Column<WireSchedule> | false)[] => [
       </div>
     ),
   },
-  { title: 'Next starts', cell: one => <NextStarts of={one} /> },
+  { title: 'Next starts', kind: 'wrap', cell: one => <NextStarts of={one} /> },
   { title: 'Last results', cell: one => <Results of={one} /> },
   can('deploy') && {
     title: 'Actions',

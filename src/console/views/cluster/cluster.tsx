@@ -158,10 +158,16 @@ const certificateColumns: Column<WireCertificate>[] = [
   {
     title: 'Names',
     kind: 'wrap',
-    cell: ({ names, source, error }) => (
+    cell: ({ names, source, error, next_order_at }) => (
       <div class="lines">
         {names.join(', ')}
         <small>{error ?? (source === 'acme' ? 'Renewed by ACME' : 'From a file')}</small>
+        {error && source === 'acme' && (
+          <small>
+            fnd tries again <Time at={next_order_at} absent="later" />, or at once after{' '}
+            <code>{commands.renewCertificate(names[0] ?? '')}</code>
+          </small>
+        )}
       </div>
     ),
   },

@@ -1,15 +1,22 @@
+import type { VNode } from 'preact'
 import { remarksOf } from '../../../offsite/remarks.ts'
 import type { WireOffsite } from '../../../wire/operations/offsite.ts'
 import { bytes, sentence } from '../../lib/format.ts'
 import { api } from '../../state/api.ts'
 import { useQuery } from '../../state/query.ts'
-import { Notice, Time } from '../../ui/basics.tsx'
+import { Badge, Notice, Time } from '../../ui/basics.tsx'
 import { Card, Empty, Loaded } from '../../ui/layout.tsx'
 import { type Column, Table } from '../../ui/table.tsx'
 
+function PointState({ of }: { of: WireOffsite['points'][number] }): VNode {
+  const isWhole = !of.is_damaged && of.is_complete !== false
+  const words = [...(isWhole ? ['complete'] : []), ...remarksOf(of)]
+  return <Badge tone={isWhole ? 'good' : 'bad'}>{words.join(', ')}</Badge>
+}
+
 const columns: Column<WireOffsite['points'][number]>[] = [
   { title: 'Point', cell: point => <Time at={point.created_at} /> },
-  { title: 'State', cell: point => remarksOf(point).join(', ') || 'complete' },
+  { title: 'State', cell: point => <PointState of={point} /> },
   { title: 'Size', kind: 'number', cell: point => bytes(point.bytes) },
   { title: 'Uploaded', kind: 'number', cell: point => bytes(point.added_bytes) },
 ]

@@ -19,7 +19,7 @@ export function StateNotices({ fnId }: { fnId: string }) {
         <Notice
           key={one.type}
           tone={isTrouble(one) ? 'bad' : 'info'}
-          title={`${serviceName(one)} is ${one.state}`}
+          title={`${serviceName(one)} is ${one.state}.`}
         >
           {sentence(one.reason)}
           {one.since && (
