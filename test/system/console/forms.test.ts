@@ -73,14 +73,18 @@ test('a queue without calls is paused, and a bulk change counts its calls', asyn
   const { tab, node } = scene
   await tab.go('/queue?fn=shop/pay')
   await tab.act('Pause the queue of shop/pay', 'fnd calls pause shop/pay', 'Paused the queue')
+  await tab.go('/queue')
   await tab.button('Resume the queue of shop/pay').waitFor()
-  await enqueue(node, payId, 'a', { 'fnd-delay': '2h' })
+  // The list has at most 100 calls on a page.
+  await Promise.all(
+    Array.from({ length: 120 }, () => enqueue(node, payId, 'a', { 'fnd-delay': '2h' })),
+  )
   const id = await enqueue(node, payId, 'b', { 'fnd-delay': '2h' })
   await tab.go(`/queue/${id}`)
   await tab.sees(/^in (2 h|1 h 5\d min)$/, tab.card('Summary'))
   await tab.go('/queue?state=delayed')
-  await tab.act('Cancel all', 'fnd calls cancel --state delayed', 'Cancelled: 2', {}, [
-    'now 2 calls',
+  await tab.act('Cancel all', 'fnd calls cancel --state delayed', 'Cancelled: 121', {}, [
+    'now 121 calls',
   ])
   await tab.go('/queue?fn=shop/typo')
   await tab.sees('No figures', tab.card('Depth'))
@@ -99,6 +103,28 @@ test('the fields of the log show the filter that applies', async () => {
   await tab.button('Follow').click()
   await tab.sees(/^Live$/)
   expect([await field('App').inputValue(), await field('Until').inputValue()]).toEqual(['', ''])
+})
+
+test('a search finds the text that is shown, without its colours', async () => {
+  const { tab, node } = scene
+  const body = '\x1b[31mERROR\x1b[0m payment 10%\r90%'
+  await fetch(`${node.url}/t/shop/pay`, { method: 'POST', body })
+  await tab.go('/logs?search=ERROR payment')
+  await tab.sees('got ERROR payment 10%↵90%', tab.page.getByRole('listbox'))
+  await tab.go('/logs?search=31m')
+  await tab.sees('No lines match')
+})
+
+test("a long name and the years of @yearly leave room for a schedule's buttons", async () => {
+  const { tab, node } = scene
+  const name = 'a-function-with-a-name-that-is-too-long-for-one-row-of-its-column'
+  const settings = { 'schedule.yearly': { cron: '@yearly' } }
+  await node.deploy(name, { source: source(1) }, { app: 'shop', settings })
+  await tab.page.setViewportSize({ width: 1280, height: 720 })
+  await tab.go('/schedules')
+  await tab.sees(`Jan 1, ${new Date().getUTCFullYear() + 2}, 00:00`, tab.row(name))
+  const table = tab.page.locator('.table')
+  expect(await table.evaluate(one => one.scrollWidth - one.clientWidth)).toBe(0)
 })
 
 test('at 320 px nothing scrolls sideways or overlaps, and problems come first', async () => {
