@@ -1,16 +1,21 @@
 /**
  * Merges the wanted files into the mounts of a named volume. Runs in a thread.
  *
- * A mount is up to date if it has been merged with the wanted files, and with no others since.
- * `merge` makes it so: `plan.ts` decides on each path, `write.ts` changes the files, and the
- * `SyncState` records both. A start also sets owners and modes, which depend on its service.
+ * The volume's `SyncState` answers two questions about each mount:
+ *
+ * - Is it *up to date*? It is if it has been merged with the wanted files, and with no others
+ *   since. `updateMounts` makes it so while no service starts.
+ * - Is it *prepared*? It is if it also has the owners and modes for this version of its service,
+ *   and the state knows with which files that service has started. `applyProjectFiles` makes it so.
+ *
+ * Both use `merge`, in which `plan.ts` decides on each path and `write.ts` changes the files.
  */
 
 import { FndError } from '../../base/errors.ts'
 import { syncFileSystem } from '../disk/system.ts'
 import { directory } from './decide.ts'
 import { applyOwners, type MountUsers } from './owners.ts'
-import { type Comparison, type MergePlan, planMerge } from './plan.ts'
+import { type Comparison, planMerge } from './plan.ts'
 import {
   type FilesVersion,
   listWantedFiles,
@@ -49,11 +54,8 @@ export interface Inspection {
 export function findSyncWork(request: SyncRequest): 'apply' | 'recheck' | undefined {
   const { source, subpath, key, version, files, isRunning } = request
   const state = new SyncState(source)
-  const mount = state.mounts.get(key)
   const exists = new FileTree(source).statsOf(subpath) !== undefined
-  if (!exists || !state.isUpToDate(key, files.id) || mount?.version !== version) return 'apply'
-  // The record must show that the service has now started with the present files.
-  if (mount.hasChanged && !isRunning && files.id !== undefined) return 'apply'
+  if (!exists || !state.isPrepared(key, { version, filesId: files.id, isRunning })) return 'apply'
   return state.conflicts.size > 0 ? 'recheck' : undefined
 }
 
@@ -118,7 +120,10 @@ export function recordRestarts(source: string, scratch: string, id: string): voi
   if (state.mounts.size > 0) state.save(scratch)
 }
 
-/** Returns the paths that it has created. The caller flushes the files, and saves the state. */
+/**
+ * Returns the paths that it has created. The state is saved before the first file changes, so that
+ * `recovery.ts` can finish after a crash. The caller flushes the files, and saves the state again.
+ */
 function merge(
   state: SyncState,
   comparison: Comparison,
@@ -127,12 +132,13 @@ function merge(
 ): Set<string> {
   const { view, files, wanted, tree } = comparison
   const plan = planMerge(state, comparison)
-  const { changes } = plan
-  recordPlan(state, plan, comparison)
+  const { changes, settled, base } = plan
+  const updateMode = (path: string): void =>
+    applyExecutableBit(tree, path, base.get(path)?.content, wanted.get(path)?.content)
+  for (const path of settled) updateMode(path)
   // All copies are made first, so that a full disk leaves the volume as it was.
   const drafts = makeDrafts(files, changes, scratch)
-  if (files.id !== undefined) state.expectFiles(files.id)
-  state.unfinished = { subpath: view.subpath, changes: new Map(changes) }
+  state.beginMerge(plan, { subpath: view.subpath, filesId: files.id, wanted })
   if (changes.size > 0) {
     syncFileSystem(scratch)
     state.save(scratch)
@@ -143,27 +149,7 @@ function merge(
   }
   const created = new Set(changes.keys().filter(path => path === '' || !tree.statsOf(path)))
   const { removedFiles, blocked } = writeChanges(tree, changes, { drafts, mounted })
-  state.forgetRemovals(created)
-  state.addEvent({ kind: 'removed' }, removedFiles)
-  for (const [path, content] of changes) {
-    if (blocked.has(path)) state.conflicts.set(path, content)
-    else {
-      applyExecutableBit(tree, path, state.base.get(path)?.content, content)
-      state.setBase(path, content, wanted.get(path)?.subpaths)
-    }
-  }
-  state.unfinished.changes.clear()
+  for (const path of changes.keys()) if (!blocked.has(path)) updateMode(path)
+  state.finishMerge(wanted, { created, removedFiles, blocked })
   return created
-}
-
-/** Records the decisions on the paths whose content stays. */
-function recordPlan(state: SyncState, plan: MergePlan, { wanted, tree }: Comparison): void {
-  state.base = plan.base
-  state.conflicts = plan.conflicts
-  for (const path of plan.settled) {
-    const [base, file] = [state.base.get(path)?.content, wanted.get(path)]
-    applyExecutableBit(tree, path, base, file?.content)
-    state.setBase(path, file?.content, file?.subpaths, base === undefined)
-  }
-  state.addEvent({ kind: 'kept' }, plan.kept)
 }

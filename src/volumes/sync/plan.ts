@@ -3,7 +3,6 @@
 import { parentOf } from '../../store/bundles/trees/entries.ts'
 import { type Content, decideChange, directory, isSame, isVisible } from './decide.ts'
 import type { FilesVersion, View, WantedFile } from './project-files.ts'
-import type { BaseEntry } from './state.ts'
 import type { FileTree } from './tree.ts'
 
 export interface Comparison {
@@ -12,6 +11,14 @@ export interface Comparison {
   /** What `files` has for the view. */
   readonly wanted: ReadonlyMap<string, WantedFile>
   readonly tree: FileTree
+}
+
+export interface BaseEntry {
+  readonly content: string
+  /** The mounts that have brought the path. Only they remove it, since each has its own ignores. */
+  readonly subpaths: readonly string[]
+  /** The volume had the file before the project did, so the project does not remove it. */
+  readonly isOfService: boolean
 }
 
 /** What earlier merges have recorded. */

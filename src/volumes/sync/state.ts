@@ -8,7 +8,7 @@
 
 import { closeSync, existsSync, openSync, readSync, renameSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { FndError } from '../../base/errors.ts'
+import { assert, FndError } from '../../base/errors.ts'
 import { fsyncDirSync, fsyncFile, readTextIfExists } from '../../base/files/fsync.ts'
 import * as is from '../../base/shape.ts'
 import {
@@ -18,6 +18,8 @@ import {
   type SyncReport,
 } from '../../model/named-volumes/sync-report.ts'
 import { type Content, directory, isVisible } from './decide.ts'
+import type { BaseEntry, MergePlan } from './plan.ts'
+import type { WantedFile } from './project-files.ts'
 import { nameOfText, textOfName } from './tree.ts'
 
 /** Cannot match the directory of a path, whose name is URL-encoded and so has no `#`. */
@@ -68,12 +70,23 @@ export interface ChangedMount {
 
 type PreparedMount = Omit<AppliedMount, 'wantedId' | 'digest' | 'hasChanged'>
 
-export interface BaseEntry {
-  readonly content: string
-  /** The mounts that have brought the path. Only they remove it, since each has its own ignores. */
-  readonly subpaths: readonly string[]
-  /** The volume had the file before the project did, so the project does not remove it. */
-  readonly isOfService: boolean
+interface Start {
+  readonly version: string
+  readonly filesId: string | undefined
+  readonly isRunning: boolean
+}
+
+interface Merge {
+  readonly subpath: string
+  readonly filesId: string | undefined
+  readonly wanted: ReadonlyMap<string, WantedFile>
+}
+
+interface Written {
+  readonly created: ReadonlySet<string>
+  readonly removedFiles: readonly string[]
+  /** The paths that could not be replaced. */
+  readonly blocked: ReadonlySet<string>
 }
 
 export function stateFileOf(source: string): string {
@@ -157,13 +170,44 @@ export class SyncState {
   }
 
   setUpToDate(key: string, id: string | undefined): void {
+    assert(this.unfinished.changes.size === 0, 'no mount is up to date during a merge')
     const mount = this.mounts.get(key)
     if (mount !== undefined) this.mounts.set(key, { ...mount, wantedId: id })
   }
 
-  /** Call it before merging the files with this id, which may change what other mounts show. */
-  expectFiles(id: string): void {
-    for (const [key, mount] of this.mounts) if (mount.wantedId !== id) this.setUpToDate(key, '')
+  /** Whether a start can use the mount as it is. */
+  isPrepared(key: string, { version, filesId, isRunning }: Start): boolean {
+    const mount = this.mounts.get(key)
+    if (mount?.version !== version || !this.isUpToDate(key, filesId)) return false
+    // The record must show that the service has now started with the present files.
+    return !mount.hasChanged || isRunning || filesId === undefined
+  }
+
+  /** Records the decisions on the paths that stay, and which others are about to change. */
+  beginMerge(plan: MergePlan, { subpath, filesId, wanted }: Merge): void {
+    assert(this.unfinished.changes.size === 0, 'the last merge is finished or recovered')
+    this.base = new Map(plan.base)
+    this.conflicts = new Map(plan.conflicts)
+    for (const path of plan.settled) {
+      const file = wanted.get(path)
+      this.setBase(path, file?.content, file?.subpaths, !this.base.has(path))
+    }
+    this.addEvent({ kind: 'kept' }, plan.kept)
+    // The merge may change what other mounts show.
+    for (const [key, mount] of this.mounts)
+      if (filesId !== undefined && mount.wantedId !== filesId) this.setUpToDate(key, '')
+    this.unfinished = { subpath, changes: new Map(plan.changes) }
+  }
+
+  finishMerge(wanted: Merge['wanted'], { created, removedFiles, blocked }: Written): void {
+    // A deploy whose files have gone back must not say that it has removed these.
+    const isBack = (path: string): boolean => created.has(nameOfText(path))
+    this.#events = this.#events.filter(one => one.kind !== 'removed' || !one.paths.every(isBack))
+    this.addEvent({ kind: 'removed' }, removedFiles)
+    for (const [path, content] of this.unfinished.changes)
+      if (blocked.has(path)) this.conflicts.set(path, content)
+      else this.setBase(path, content, wanted.get(path)?.subpaths)
+    this.unfinished.changes.clear()
   }
 
   /** A service that is running already has not read the present files, whatever else starts. */
@@ -207,12 +251,6 @@ export class SyncState {
     if (paths.length === 0) return
     const added = { ...event, id: crypto.randomUUID(), ...listOf(paths) }
     this.#events = [...this.#events, added].slice(-eventsMax)
-  }
-
-  /** A deploy whose files have gone back must not say that it has removed these. */
-  forgetRemovals(created: ReadonlySet<string>): void {
-    const isBack = (path: string): boolean => created.has(nameOfText(path))
-    this.#events = this.#events.filter(one => one.kind !== 'removed' || !one.paths.every(isBack))
   }
 
   /** The draft is written in `scratch`, so that no snapshot has it. */
