@@ -2,7 +2,7 @@
 
 import { FndError } from '../../base/errors.ts'
 import { deployAgeHeader } from '../../model/access.ts'
-import { type DeployMark, isSameDeploy } from '../../model/deploys/mark.ts'
+import { type DeployMark, hasOtherFiles, isSameDeploy } from '../../model/deploys/mark.ts'
 import type { App } from '../../model/objects.ts'
 import type { OpenDeploy } from '../../model/releases/release.ts'
 import type { ProjectInput } from '../../wire/deploys.ts'
@@ -63,9 +63,6 @@ export async function noteCompletion(deps: Deps, input: ProjectInput): Promise<v
   const isStored = own?.isReported && own.isAttempt === false
   const isOpen = own?.number || deps.state.openDeploys(app).some(one => one.changed.length > 0)
   const last = files && (own?.files ? own : deps.state.releases(app).find(one => one.files))
-  const hasOtherFiles =
-    files !== undefined &&
-    !Bun.deepEquals([last?.files, last?.profiles ?? []], [files, profiles ?? []])
-  if (hasOtherFiles || (isOpen && !isStored))
+  if (hasOtherFiles(input, last) || (isOpen && !isStored))
     await noteDeploy(deps, name, { files, profiles, isAttempt: false, isComplete: true })
 }

@@ -35,6 +35,29 @@ export const isDeployMark = is.object({
   undoesFrom: is.optional(is.positive),
 })
 
+type Details = Pick<DeployMark, 'files' | 'profiles' | 'snapshots' | 'isAttempt' | 'hasJobs'>
+
+/** What a deploy has reported so far. The order of the fields is part of a stored format. */
+export function mergeDetails(old: Details | undefined, mark: DeployMark): Details {
+  // The first snapshot of a volume is the one from before the deploy.
+  const added = mark.snapshots?.filter(
+    ({ volumeId }) => !old?.snapshots?.some(one => one.volumeId === volumeId),
+  )
+  return {
+    files: mark.files ?? old?.files,
+    profiles: mark.profiles ?? old?.profiles,
+    snapshots: added ? [...(old?.snapshots ?? []), ...added] : old?.snapshots,
+    isAttempt: mark.isAttempt ?? old?.isAttempt,
+    hasJobs: mark.hasJobs ?? old?.hasJobs,
+  }
+}
+
+/** Whether a deploy names other project files or profiles than `last` has. */
+export function hasOtherFiles({ files, profiles = [] }: Details, last: Details = {}): boolean {
+  const former = JSON.stringify([last.files, last.profiles ?? []])
+  return files !== undefined && JSON.stringify([files, profiles]) !== former
+}
+
 /** Whether an earlier request of the same deploy has left `earlier`. */
 export function isSameDeploy(
   earlier: Pick<DeployMark, 'id' | 'author' | 'atMs'>,

@@ -1,6 +1,6 @@
 /** Adds the changes of a marked command to its deploy's record, up to command version 12. */
 
-import type { DeployMark } from '../../../model/deploys/mark.ts'
+import { type DeployMark, mergeDetails } from '../../../model/deploys/mark.ts'
 import type { App, Trigger } from '../../../model/objects.ts'
 import { releasesSince } from '../../../model/releases/release.ts'
 import { finishedMarker } from '../../../model/services/finished.ts'
@@ -8,7 +8,7 @@ import { type Command, stepsIn } from '../commands.ts'
 import { findApp } from '../kinds/apps.ts'
 import { findFn } from '../kinds/fns.ts'
 import { identityOfSealed } from '../kinds/secrets/sealed.ts'
-import { type Secret, secretFrom } from '../kinds/secrets/secrets.ts'
+import { type Secret, secretsOfFn } from '../kinds/secrets/secrets.ts'
 import { findTrigger } from '../kinds/triggers.ts'
 import { findRollout } from '../kinds/versions/rollouts.ts'
 import { findUntriedVersion } from '../kinds/versions/untried-versions.ts'
@@ -60,7 +60,7 @@ export function prepareDeployRecord(tx: Tx, command: Command): (() => void) | un
   const steps = stepsIn(command)
   const references = new Map(steps.flatMap(step => touchedBy(tx, step)).map(one => [one.id, one]))
   const touched = Array.from(references.values(), one => ({ ...one, before: read(tx, one) }))
-  const secrets = steps.flatMap(step => (step.type === 'fn.delete' ? secretsOf(tx, step.id) : []))
+  const secrets = steps.flatMap(step => (step.type === 'fn.delete' ? secretsOfFn(tx, step.id) : []))
   return () => {
     const app = tx.get('SELECT id FROM apps WHERE name = ?', mark.appName)
     if (app === undefined) return
@@ -126,11 +126,6 @@ function read(tx: Tx, { kind, id }: Reference): Recorded | undefined {
   }
 }
 
-function secretsOf(tx: Tx, fnId: string): Secret[] {
-  const sql = 'SELECT * FROM secrets WHERE app_id = ? AND fn_id = ? ORDER BY name'
-  return tx.all(sql, findFn(tx, fnId)?.appId ?? '', fnId).map(secretFrom)
-}
-
 /** Another try of a rollout, or another run of a finished service, is nothing to undo. */
 function comparable(object: Recorded | undefined): string {
   if (object === undefined || !('fn' in object)) return JSON.stringify({ ...object, updatedMs: 0 })
@@ -151,19 +146,7 @@ function updatedRecord(
   const old = mark.undoes ? undefined : findOwnRecord(recordsOf(tx, appId), mark)
   if (old === undefined)
     return changes.length > 0 || mark.undoes ? newRecord(tx, appId, mark, names) : undefined
-  // The first snapshot of a volume is the one from before the deploy.
-  const added = mark.snapshots?.filter(
-    ({ volumeId }) => !old.snapshots?.some(one => one.volumeId === volumeId),
-  )
-  return {
-    ...old,
-    files: mark.files ?? old.files,
-    profiles: mark.profiles ?? old.profiles,
-    snapshots: added ? [...(old.snapshots ?? []), ...added] : old.snapshots,
-    isAttempt: mark.isAttempt ?? old.isAttempt,
-    hasJobs: mark.hasJobs ?? old.hasJobs,
-    ...listFns(tx, appId, [...old.changed, ...names]),
-  }
+  return { ...old, ...mergeDetails(old, mark), ...listFns(tx, appId, [...old.changed, ...names]) }
 }
 
 function newRecord(tx: Tx, appId: string, mark: DeployMark, names: string[]): DeployRecord {
@@ -220,7 +203,7 @@ function putChanges(
 }
 
 function withSecretIds(tx: Tx, recorded: RecordedFn): RecordedFn {
-  const secretIds = secretsOf(tx, recorded.fn.id).map(({ sealed }) => identityOfSealed(sealed))
+  const secretIds = secretsOfFn(tx, recorded.fn.id).map(({ sealed }) => identityOfSealed(sealed))
   return { ...recorded, secretIds }
 }
 

@@ -1,7 +1,12 @@
 /** Saves the releases of one app, and drops its old ones. */
 
 import { assert } from '../../../base/errors.ts'
-import { type DeployMark, isSameDeploy } from '../../../model/deploys/mark.ts'
+import {
+  type DeployMark,
+  hasOtherFiles,
+  isSameDeploy,
+  mergeDetails,
+} from '../../../model/deploys/mark.ts'
 import type { Rollout } from '../../../model/deploys/rollout.ts'
 import type { App, Fn } from '../../../model/objects.ts'
 import {
@@ -57,20 +62,12 @@ export class History {
   addToDeploy(mark: DeployMark, names: readonly string[]): OpenDeploy {
     const { id, atMs, author, commit } = mark
     const old = openDeploysOf(this.#tx, this.#app.name).find(one => isSameDeploy(one, mark))
-    // The first snapshot of a volume is the one from before the deploy.
-    const added = mark.snapshots?.filter(
-      ({ volumeId }) => !old?.snapshots?.some(one => one.volumeId === volumeId),
-    )
     const deploy: OpenDeploy = {
       ...{ holdsRollback: true, beganMs: atMs - mark.ageMs, ...old, id, atMs, author, commit },
       number: old?.number || this.draft.number,
       previous: old?.number ? old.previous : lastServedOf(this.last),
       changed: [...new Set([...(old?.changed ?? []), ...names])].sort(),
-      files: mark.files ?? old?.files,
-      profiles: mark.profiles ?? old?.profiles,
-      snapshots: added ? [...(old?.snapshots ?? []), ...added] : old?.snapshots,
-      isAttempt: mark.isAttempt ?? old?.isAttempt,
-      hasJobs: mark.hasJobs ?? old?.hasJobs,
+      ...mergeDetails(old, mark),
     }
     putOpenDeploy(this.#tx, this.#app.name, deploy)
     if (old === undefined) dropOldOpenDeploys(this.#tx, this.#app.name, atMs)
@@ -80,19 +77,16 @@ export class History {
   saveDeploy(deploy: OpenDeploy): void {
     const { last } = this
     const { id, atMs, author, commit, snapshots, changed, files, profiles } = deploy
+    assert(deploy.number <= this.draft.number, 'a deploy begins before its release is saved')
     // A program may complete its deploy in several requests, which one rollback undoes together.
     const isContinued = id !== '' && last?.id === id
     const own = deploy.number > 0 ? deploy.previous : lastServedOf(last)
     const previous = isContinued ? last.previous : own
-    const hasOtherFiles =
-      files !== undefined &&
-      JSON.stringify([files, profiles ?? []]) !==
-        JSON.stringify([last?.files, last?.profiles ?? []])
     const fields = { id, atMs, author, commit, snapshots, changed, previous }
     removeOpenDeploy(this.#tx, this.#app.name, id)
     this.save(
       { kind: 'deploy', ...fields, ...(files && { files, profiles }) },
-      changed.length > 0 || Boolean(snapshots?.length) || hasOtherFiles,
+      changed.length > 0 || Boolean(snapshots?.length) || hasOtherFiles(deploy, last),
     )
     this.#tx.run("DELETE FROM wanted_files WHERE app_id = ? AND deploy_id <> ''", this.#app.id)
     this.settleDeploys(deploy.beganMs)
@@ -125,6 +119,7 @@ export class History {
     if (isSaved) {
       assert((fields.previous ?? 0) < draft.number, 'a release follows the one before it')
       assert(draft.versionOf(draft.appId) !== undefined, 'a release has its app')
+      assert(draft.number > (last?.number ?? 0), 'a saved release is never replaced')
       const running = rollouts.filter(one => !failed.includes(one)).map(({ fn }) => fn.id)
       const waitsFor = [...new Set([...running, ...this.#findUntried(changed)])]
       const inherited = { files: last?.files, profiles: last?.profiles }

@@ -3,9 +3,14 @@
  * versions. Those of a deleted one are copied here, for each version that a release has.
  */
 
+import type { Fn } from '../../../model/objects.ts'
 import { versionSecretsOf } from '../deploys/version-secrets.ts'
 import { findFn } from '../kinds/fns.ts'
-import type { PendingSecretsCommand, SecretsCommand } from '../kinds/secrets/secrets.ts'
+import {
+  type PendingSecretsCommand,
+  type SecretsCommand,
+  secretsOfFn,
+} from '../kinds/secrets/secrets.ts'
 import { number, type Rows, type Tx, text } from '../rows.ts'
 
 /** `secret_changes` has the newest release at each change by hand. `fn_name` may be `''`. */
@@ -20,12 +25,6 @@ CREATE TABLE IF NOT EXISTS secret_changes (
   name TEXT NOT NULL, number INTEGER NOT NULL, PRIMARY KEY (app_id, fn_name, name)
 ) STRICT, WITHOUT ROWID;`
 
-interface Owner {
-  readonly id: string
-  readonly appId: string
-  readonly name: string
-}
-
 /** The encrypted values by name. */
 type Values = ReadonlyMap<string, string>
 
@@ -33,9 +32,7 @@ type Values = ReadonlyMap<string, string>
 export function prepareRemovedSecrets(tx: Tx, fnId: string): (() => void) | undefined {
   const fn = findFn(tx, fnId)
   if (fn === undefined) return undefined
-  const present = tx
-    .all('SELECT * FROM secrets WHERE app_id = ? AND fn_id = ?', fn.appId, fnId)
-    .map((row): [string, string] => [text(row, 'name'), text(row, 'sealed')])
+  const present = secretsOfFn(tx, fnId).map(({ name, sealed }) => [name, sealed] as const)
   const kept = tx
     .all('SELECT DISTINCT version FROM release_objects WHERE id = ? ORDER BY version', fnId)
     .map(row => number(row, 'version'))
@@ -47,7 +44,7 @@ export function prepareRemovedSecrets(tx: Tx, fnId: string): (() => void) | unde
   }
 }
 
-export function putRemovedSecrets(tx: Tx, fn: Owner, version: number, values: Values): void {
+export function putRemovedSecrets(tx: Tx, fn: Fn, version: number, values: Values): void {
   const sql = 'REPLACE INTO release_secrets VALUES (?, ?, ?, ?, ?, ?)'
   for (const [name, sealed] of values)
     if (sealed !== '') tx.run(sql, fn.id, String(version), fn.appId, name, fn.name, sealed)

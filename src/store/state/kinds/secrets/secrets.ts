@@ -169,6 +169,10 @@ export function secretsFor(rows: Rows, appId: string, fnId: string): Secret[] {
   return ['', fnId].flatMap(one => secretsOf(rows, { appId, fnId: one }))
 }
 
+export function secretsOfFn(rows: Rows, fnId: string): Secret[] {
+  return secretsOf(rows, { appId: findFn(rows, fnId)?.appId ?? '', fnId })
+}
+
 function secretsOf(rows: Rows, { appId, fnId }: SecretScope): Secret[] {
   // Every change of an app reads this, and with `ORDER BY` the query took several times as long.
   const found = rows.all('SELECT * FROM secrets WHERE app_id = ? AND fn_id = ?', appId, fnId)
