@@ -40,3 +40,5 @@ for (const part of parts.filter(({ name }) => names.includes(name))) {
   const tables = await runBenchmark(part)
   writeFileSync(pagePath, withResults(readFileSync(pagePath, 'utf8'), part, tables, commit))
 }
+// The README summarises these tables.
+await $`${process.execPath} scripts/docs/write.ts`.cwd(root)

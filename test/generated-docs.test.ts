@@ -2,6 +2,7 @@
 import { expect, test } from 'bun:test'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { rangeIn } from '../scripts/docs/benchmarks.ts'
 import { pages, pathOf, regenerate } from '../scripts/docs/pages.ts'
 import { errorSections } from '../src/base/error-table.ts'
 import { variableSections } from '../src/config/variables.ts'
@@ -20,6 +21,23 @@ for (const page of pages) {
 test('a page that has no place for a section is refused', () => {
   const page = { name: 'page', source: 'src', render: () => ({ added: 'a table' }) }
   expect(() => regenerate(page, '<!-- generated: notice -->\n<!-- end -->')).toThrow('added')
+})
+
+test('the summary of a benchmark spans its rows, and fails if they are gone', () => {
+  const page = `<!-- bench:hot --rounds 5; tables 0 -->
+
+| | ratio |
+|---|---|
+| fetch, GET | 1.5 |
+| fetch, POST | 0.8 |
+| fetch, many | - |
+| plain | 3 |
+
+<!-- end -->`
+  expect(rangeIn(page, 'hot', /fetch/, 'ratio')).toBe('0.80 to 1.50')
+  expect(rangeIn(page, 'hot', /plain/, 'ratio')).toBe('3.00')
+  expect(() => rangeIn(page, 'hot', /Lambda/, 'ratio')).toThrow('no figures')
+  expect(() => rangeIn(page, 'hot', /plain/, 'rate')).toThrow('no figures')
 })
 
 test('no name is defined in two sections of a table', () => {
