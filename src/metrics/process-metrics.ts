@@ -1,6 +1,6 @@
 /**
  * The process itself, under the names that Prometheus' client libraries agree on. prom-client's own
- * collectors are not used: under Bun 1.4 half of what they read is zero, and their event loop
+ * collectors are not used: under Bun 1.5 much of what they read is zero, and their event loop
  * monitor wakes an idle process a hundred times a second.
  */
 import { readdirSync, readFileSync } from 'node:fs'

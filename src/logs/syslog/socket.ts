@@ -192,7 +192,7 @@ async function openUdp(
       drain: () => {
         if (!isClosed) events.writable()
       },
-      // Bun 1.4 gives the error alone, where its types promise the socket before it.
+      // Bun 1.5 gives the error alone, where its types promise the socket before it.
       error: (...given: readonly unknown[]) => {
         const error = given.find(one => one instanceof Error)
         lose(error === undefined ? 'a datagram was refused' : reasonOf(error))
