@@ -25,6 +25,14 @@ describe('the examples of the manual', () => {
     expect(JSON.parse(await work.ok('run sum.ts -d [1,2,3]'))).toEqual({ sum: 6 })
   })
 
+  test('TZ in the config is the time zone of a function', async () => {
+    const source = 'export default () => String(new Date(0).getTimezoneOffset())'
+    using work = new Workspace(node, { 'offset.js': source })
+    await work.ok('deploy offset.js --app zoned')
+    await work.ok('config set zoned TZ=Europe/Berlin')
+    expect(await work.get('/t/zoned/offset')).toBe('-60')
+  })
+
   const greeters = ['docs/topics/existing-code.md', 'docs/topics/routing.md']
     .flatMap(page => [...examplesOf(page)])
     .filter(([name, text]) => /\.[cm]?[jt]s$/.test(name) && text.includes('Hello '))
