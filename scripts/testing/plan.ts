@@ -274,11 +274,11 @@ export const sandboxedFiles = new RegExp(
  * recipes and the Node samples must not reach the internet. The tests in `closed` give their
  * stand-ins real addresses. Those of the manual keep the host closed, and their rules would also
  * apply to another test's volume of the same name, which has the same uid. The recipe for a domain
- * boots a machine without a network.
+ * boots a machine without a network. The upgrade by the changelog uses fixed addresses and ports.
  */
 export const ownNetworkFiles = new RegExp(
   '^test/system/((tools|node|compose|console|clients|closed|manual)/|' +
-    '(guide|docs)\\.|windows/client|recipes/(?!domain))',
+    '(guide|docs)\\.|windows/client|upgrade/changelog|recipes/(?!domain))',
 )
 
 /** These measure the memory of their process, which the heap of earlier files would distort. */

@@ -88,7 +88,11 @@ test.each([
 
 test('a change of documents runs only their tests', () => {
   const { names } = planOf('documents', ['docs/recipes/django.md', 'CHANGELOG.md'])
-  expect(names.slice(1).sort()).toEqual(['shared/released', 'test/system/recipes/django.test.ts'])
+  expect(names.slice(1).sort()).toEqual([
+    'shared/released',
+    'test/system/recipes/django.test.ts',
+    'test/system/upgrade/changelog.test.ts',
+  ])
   const readers = ['test/docs.test.ts', 'test/generated-docs.test.ts', 'test/tidy.test.ts']
   const change = { commit: 'a1', paths: [], isComplete: true }
   const only = { ...files, source: ['test/raft/paper.test.ts', ...readers] }
