@@ -38,12 +38,17 @@ test('a certificate is ordered through the proxy', async () => {
   using proxy = await startProxy()
   const httpPort = await freePort()
   await using pebble = await startPebble(httpPort)
-  const acme = { FND_ACME: 'fn.test', FND_REDIRECT_LISTEN: `127.0.0.1:${httpPort}` }
+  const directory = pebble.env.FND_ACME_DIRECTORY.replace('127.0.0.1', 'localhost')
+  const acme = {
+    FND_ACME: 'fn.test',
+    FND_ACME_DIRECTORY: directory,
+    FND_REDIRECT_LISTEN: `127.0.0.1:${httpPort}`,
+  }
   // This CA is on loopback, which the manual's settings exempt.
   await using fnd = await Fnd.start({ ...pebble.env, ...acme, ...proxy.env, NO_PROXY: '' })
   const expiry = async () => JSON.parse((await on(fnd, 'certs list --json')).out)[0]?.expires_at
-  await until(async () => (await expiry()) ?? undefined, 'the certificate is issued', 120_000)
-  expect(new Set(proxy.targets)).toEqual(new Set([new URL(pebble.env.FND_ACME_DIRECTORY).host]))
+  await until(async () => (await expiry()) ?? undefined, 'the certificate is issued', 60_000)
+  expect(new Set(proxy.targets)).toEqual(new Set([new URL(directory).host]))
 }, 180_000)
 
 test('the webhook uses the proxy unless it is exempt, and Docker does not', async () => {
@@ -55,7 +60,6 @@ test('the webhook uses the proxy unless it is exempt, and Docker does not', asyn
     await on(fnd, `webhook set ${url}`)
     expect(await on(fnd, 'webhook test')).toMatchObject({ code: 0 })
   }
-  const { Version } = await daemon.docker.version()
-  expect((await on(fnd, 'doctor')).out).toContain(Version)
+  expect((await on(fnd, 'doctor')).out).toContain('a test container has run')
   expect(proxy.targets).toEqual(['http://chat.test/hook'])
 }, 180_000)

@@ -14,7 +14,7 @@ export async function startPebble(httpPort: number, settings: object = {}) {
   await using stack = new AsyncDisposableStack()
   const dir = mkdtempSync(join(tmpdir(), 'fnd-pebble-'))
   stack.defer(() => rmSync(dir, { recursive: true }))
-  makeCerts(dir, ['127.0.0.1'])
+  makeCerts(dir, ['127.0.0.1', 'localhost'])
   const address = async () => `127.0.0.1:${await freePort()}`
   const [listenAddress, managementListenAddress] = [await address(), await address()]
   const [dns, dnsAdmin] = [await address(), await address()]

@@ -155,9 +155,10 @@ test(
       const header = scrapeToken === undefined ? '' : `-H 'Authorization: Bearer ${scrapeToken}'`
       return office.run(`curl -s -o /dev/null -w '%{http_code}' ${header} ${url}/metrics`)
     }
+    const probe =
+      'grep -qw db /etc/hosts && echo named; nc -w 5 db 8080 </dev/null 2>/dev/null && echo reached'
     const fetchDbFrom = (name: string) =>
-      office.run(`curl -s -H 'X-Line: nc -w 5 db 8080 < /dev/null && echo reached' \
-        ${first.url}/t/wiki/${name}/cgi-bin/sh`)
+      office.run(`curl -sSf -H 'X-Line: ${probe}' ${first.url}/t/wiki/${name}/cgi-bin/sh`)
     const checkAll = async () => {
       for (const { url, machine } of nodes) {
         expect(await office.run(`curl -s ${url}/t/shop/count`)).toBe('counted')
@@ -165,12 +166,12 @@ test(
         const psql = `psql -At postgres://postgres:secret@${machine.address}:15432 -c 'SELECT 7'`
         await until(async () => (await office.run(psql)) === '7\n', psql, waitMs)
       }
-      expect(await fetchDbFrom('api')).toBe('reached\n')
+      expect(await fetchDbFrom('api')).toBe('named\nreached\n')
       expect(await admin('fnd enter wiki/db -- cat /rows/page')).toBe('kept')
     }
     expect(await runPipeline()).toEqual(passed)
     await checkAll()
-    expect(await fetchDbFrom('front')).toBe('reached\n')
+    expect(await fetchDbFrom('front')).toBe('named\nreached\n')
     const readDbStart = () => admin(`fnd enter wiki/db -- cut -d ' ' -f 22 /proc/1/stat`)
     const dbStart = await readDbStart()
 
@@ -208,7 +209,7 @@ test(
     for (const setting of ['networks', 'outbound']) expect(diff).toContain(setting)
     await admin('fnd deploy compose.yaml')
     await checkAll()
-    expect(await fetchDbFrom('front')).toContain('bad address')
+    expect(await fetchDbFrom('front')).toBe('')
 
     // Without their rows, the scraper and the pipeline would have failed.
     scrapeToken = undefined
