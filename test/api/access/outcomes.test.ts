@@ -1,5 +1,8 @@
 /** Work that is recorded before it runs gets a record of its outcome. */
 import { expect, test } from 'bun:test'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { connect } from 'node:net'
 import { openWorkspace } from '../../deploy/in-process-workspace.ts'
 import { until } from '../../until.ts'
 import { Receiver } from '../../webhook/receiver.ts'
@@ -20,9 +23,19 @@ test('a release command is done or has failed', async () => {
   await fnd.ok(`DELETE /v2/apps/${(await fnd.ok('GET /v2/apps?name=shop')).items[0].id}`)
 })
 
-test('a backup is done when all of it was sent', async () => {
-  await fnd.ok('GET /fnd/v1/backup')
+test('a backup is done when all of it was sent, and has failed if its client left', async () => {
+  // The download must be larger than the buffers of a connection.
+  work.write({ 'site/index.html': '', 'site/large.bin': randomBytes(32 * 2 ** 20) })
+  await work.ok('deploy site --app blog --name site')
+  await work.ok('backup saved')
   expect(await summariesOf('backup.download')).toEqual(['started', 'done'])
+  const socket = connect(Number(new URL(fnd.url).port), '127.0.0.1')
+  const headers = `host: localhost\r\nauthorization: Bearer ${fnd.root}\r\n`
+  socket.write(`GET /fnd/v1/backup HTTP/1.1\r\n${headers}\r\n`)
+  await once(socket, 'data')
+  socket.destroy()
+  await until(async () => (await summariesOf('backup.download')).length === 4, 'it is recorded')
+  expect((await summariesOf('backup.download')).at(-1)).toBe('failed (client-gone)')
 })
 
 test.each([
