@@ -49,7 +49,9 @@ afterAll(() => work[Symbol.dispose]())
 
 /** Runs the next block of a section, and returns its output. */
 function run(heading: string, variables = {}): Promise<string> {
-  return runScript(blocks.take(heading).replace('https://fn.example.com', node.url), variables)
+  const block = blocks.take(heading).replace('https://fn.example.com', node.url)
+  // These ask a reader, as manual/commands.test.ts checks on a terminal.
+  return runScript(block.replace(/^fnd calls (?:drop|cancel)/gm, '$& --yes'), variables)
 }
 
 async function runScript(block: string, variables: object): Promise<string> {
