@@ -121,7 +121,8 @@ export class History {
       assert(draft.versionOf(draft.appId) !== undefined, 'a release has its app')
       assert(draft.number > (last?.number ?? 0), 'a saved release is never replaced')
       const running = rollouts.filter(one => !failed.includes(one)).map(({ fn }) => fn.id)
-      const waitsFor = [...new Set([...running, ...this.#findUntried(changed)])]
+      const untried = fields.kind === 'deploy' ? this.#findUntried(changed) : []
+      const waitsFor = [...new Set([...running, ...untried])]
       const inherited = { files: last?.files, profiles: last?.profiles }
       const { number } = draft
       putRelease(tx, draft.appId, { ...inherited, ...fields, number, changed, waitsFor })
@@ -139,7 +140,7 @@ export class History {
     const hasStarted = (id: string): boolean =>
       draft.isSaved(id) &&
       !findRollout(tx, id) &&
-      findUntriedVersion(tx, id) !== draft.versionOf(id)
+      (last?.kind !== 'deploy' || findUntriedVersion(tx, id) !== draft.versionOf(id))
     if (last?.waitsFor.some(hasStarted))
       putRelease(tx, draft.appId, {
         ...last,
@@ -176,7 +177,7 @@ export class History {
     })
   }
 
-  /** A release that changes only stopped services has not served until they start. */
+  /** A deploy that changes only stopped services has not served until they start. */
   #findUntried(names: readonly string[]): string[] {
     const sql = `SELECT id FROM fns JOIN untried_versions ON fn_id = id WHERE app_id = ? AND name = ?`
     const ids = names.flatMap(name => this.#tx.get(sql, this.#app.id, name)?.id ?? []).map(String)

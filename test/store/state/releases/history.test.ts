@@ -133,6 +133,20 @@ test('a release has served once its rollout has finished, also at a later try', 
   expect(shop.earlier()).toEqual(['3 web:1 slow', '1 web:1'])
 })
 
+test('a change by hand does not wait for a stopped service whose deploy has not served', () => {
+  using shop = openShop(13)
+  shop.create('web')
+  const rollout = (id: string) => ({ rollout: { id, atMs, fnIds: ['web'] } })
+  const finish = (id: string) =>
+    shop.run({ type: 'rollout.finish', fnId: 'web', id, isUntried: true })
+  shop.deploy('web', 'web:2', rollout('r1'))
+  finish('r1')
+  shop.configure({ A: 'good' }, rollout('r2'))
+  finish('r2')
+  shop.configure({ A: 'last' })
+  expect(shop.earlier()).toEqual(['3 web:2 good', '1 web:1'])
+})
+
 test('a function whose deploy has failed is saved as it serves', () => {
   using shop = openShop(13)
   for (const id of ['api', 'web']) shop.create(id)
