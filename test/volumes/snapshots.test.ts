@@ -38,6 +38,7 @@ import { totalBytes } from '../../src/volumes/messages/texts.ts'
 import { snapshotsToDrop } from '../../src/volumes/snapshots/retention.ts'
 import { randomFrom } from '../random.ts'
 
+const frequent = { isFrequent: true }
 let base = ''
 const at = (name: string, dir = 'home') => join(base, dir, 'files/data', name)
 beforeEach(() => {
@@ -46,14 +47,14 @@ beforeEach(() => {
 })
 afterEach(() => removeTree(base))
 
-function snapshot(meanwhile?: () => void, dir = 'home', mergesTiny = false): Captured {
+function snapshot(meanwhile?: () => void, dir = 'home', options = {}): Captured {
   using capture = new Capture({
     dir: join(base, dir),
     packsDir: join(base, 'packs'),
     damaged: [],
     limitBytes: 0,
     compacts: true,
-    mergesTiny,
+    ...options,
   })
   capture.copyAhead()
   meanwhile?.()
@@ -89,9 +90,9 @@ test('a snapshot for a backup merges the tiny packs, once', () => {
     writeFileSync(at(`upload${count}`), randomBytes(1000))
     snapshot()
   }
-  const merged = snapshot(undefined, 'home', true)
+  const merged = snapshot(undefined, 'home', { mergesTiny: true })
   expect(Object.keys(merged.packs)).toHaveLength(2)
-  expect(snapshot(undefined, 'home', true).root).toBe(merged.root)
+  expect(snapshot(undefined, 'home', { mergesTiny: true }).root).toBe(merged.root)
   copy(merged)
   expect(contentOf(at('', 'copy'))).toEqual(contentOf(at('')))
 })
@@ -164,6 +165,22 @@ test('packs that are lost or mostly unused are replaced', async () => {
   expect(totalBytes(packs)).toBeLessThan(chunkBytes)
   for (const hash of Object.keys(packs)) rmSync(join(base, 'packs', hash))
   copy(snapshot())
+  expect(contentOf(at('', 'copy'))).toEqual(contentOf(at('')))
+})
+
+test('frequent snapshots of scattered writes copy little else, and their packs stay bounded', () => {
+  const [random, chunks] = [randomFrom(1), 4096]
+  writeFileSync(at('db'), randomBytes(chunks * chunkBytes))
+  const rounds = Array.from({ length: 12 }, () => {
+    const changed = Array.from({ length: chunks }, (_, index) => index).filter(() => random() < 0.4)
+    for (const index of changed) writeAt(at('db'), index * chunkBytes, randomBytes(8))
+    return { changedBytes: changed.length * chunkBytes, ...snapshot(undefined, 'home', frequent) }
+  })
+  for (const { changedBytes, copiedBytes, packs } of rounds.slice(6)) {
+    expect(copiedBytes).toBeLessThan(1.2 * changedBytes)
+    expect(totalBytes(packs)).toBeLessThan(2.5 * chunks * chunkBytes)
+  }
+  copy(rounds[11] as Captured)
   expect(contentOf(at('', 'copy'))).toEqual(contentOf(at('')))
 })
 

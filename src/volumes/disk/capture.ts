@@ -178,7 +178,7 @@ export class Capture implements Disposable {
     assert(isExact, 'new WAL is completed in a pause')
     this.#clusters.save()
     writer.flushesEarly = true
-    if (this.#scanOfCopy === undefined) dropObsoleteChunks(catalog, writer)
+    if (this.#scanOfCopy === undefined) dropObsoleteChunks(catalog, writer, isFrequent)
     const pages = storePages(catalog, writer)
     if (hasChanges) this.#updatePacks()
     const content = { version: 1, packs: catalog.packs(), pages } as const

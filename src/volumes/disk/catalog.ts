@@ -5,7 +5,7 @@
 import { Database, type SQLQueryBindings, type Statement } from 'bun:sqlite'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type IndexPage, type PackRow, pageNumberOf, parentPathOf } from './format.ts'
+import { type Extent, type IndexPage, type PackRow, pageNumberOf, parentPathOf } from './format.ts'
 
 export const isControlFile = "path GLOB '/*/global/pg_control'"
 
@@ -46,6 +46,9 @@ export interface FilePart {
   /** The hash of each chunk. */
   readonly hashes: BigUint64Array
 }
+
+/** How much a part of a file has in one pack. */
+export type PackUse = [pack: number, path: string, part: number, bytes: number]
 
 export class Catalog implements Disposable {
   readonly #db: Database
@@ -100,6 +103,22 @@ export class Catalog implements Disposable {
   putPart(path: string, number: number, { extents, hashes }: FilePart): void {
     const sql = 'REPLACE INTO parts VALUES (?, ?, ?, ?, ?)'
     this.run(sql, path, number, pageNumberOf(path, number), extents, new Uint8Array(hashes.buffer))
+  }
+
+  /**
+   * The uses of all parts, or of those on changed pages. A database has thousands of extents, which
+   * SQLite's JSON functions add up five times as slowly.
+   */
+  *packUses(parts: 'all' | 'changed'): Generator<PackUse> {
+    const condition = parts === 'all' ? '' : 'WHERE page NOT IN (SELECT page FROM pages)'
+    const rows = this.#prepare(`SELECT path, number, extents FROM parts ${condition}`).iterate()
+    for (const row of rows) {
+      const { path, number, extents } = row as { path: string; number: number; extents: string }
+      const used = new Map<number, number>()
+      for (const [, pack, , bytes] of JSON.parse(extents) as Extent[])
+        used.set(pack, (used.get(pack) ?? 0) + bytes)
+      for (const [pack, bytes] of used) yield [pack, path, number, bytes]
+    }
   }
 
   markChanged(path: string, part = 0): void {

@@ -16,16 +16,13 @@ const tinyPacksMax = 4
 const wastedBytesMin = 2 ** 20
 const isRetired = 'IN (SELECT value FROM json_each(?))'
 
-/** The bytes that the index uses of each pack. */
-const usageSql = `SELECT pack, sum(bytes) FROM (
-  SELECT value ->> 1 AS pack, value ->> 3 AS bytes FROM parts, json_each(extents)
-  UNION ALL SELECT location ->> 0, location ->> 2 FROM pages
-) GROUP BY pack`
+/** The bytes that the pages of the index use of each pack. */
+const pagesSql = 'SELECT location ->> 0, sum(location ->> 2) FROM pages GROUP BY 1'
 
 const usersSql = `SELECT DISTINCT parts.path, number FROM parts, json_each(extents)
   WHERE value ->> 1 ${isRetired}`
 
-type WastefulPack = [id: number, hash: string, usedBytes: number]
+type WastefulPack = [id: number, hash: string, usedBytes: number, bytes: number]
 
 export class PackUsage {
   readonly retired = new Set<number>()
@@ -52,20 +49,37 @@ export class PackUsage {
   }
 
   /**
-   * Copies chunks out of wasteful packs: one pack's worth if there is time, and otherwise only a
-   * few. This reads no file, so it adds nothing to the pause, and also serves files that the
+   * Copies chunks out of wasteful packs: up to one pack's worth if there is time, and otherwise
+   * only a few. This reads no file, so it adds nothing to the pause, and also serves files that the
    * snapshot keeps but the volume has lost.
    */
   moveWasteful(writer: PackWriter, hasTime: boolean): void {
-    this.#move(this.#wasteful(), writer, hasTime ? packBytesMax : tinyPackBytes)
+    const packs = this.#wasteful()
+    const neededBytes = hasTime ? Math.min(packBytesMax, this.#bytesWorthMoving(packs)) : 0
+    this.#move(packs, writer, Math.max(tinyPackBytes, neededBytes))
+  }
+
+  /**
+   * Enough that at most half of all packs together is unused. A pack that waits for its turn loses
+   * further chunks to new writes, which then need not be copied at all.
+   */
+  #bytesWorthMoving(packs: readonly WastefulPack[]): number {
+    if (this.#excessSmallPacks().length > 0) return Infinity
+    let excessBytes = this.#catalog.value<number>('SELECT total(bytes - 2 * used) FROM packs') ?? 0
+    let movedBytes = 0
+    for (const [, , usedBytes, bytes] of packs) {
+      if (excessBytes <= 0) break
+      excessBytes -= bytes - usedBytes
+      movedBytes += usedBytes
+    }
+    return movedBytes
   }
 
   /** Like `moveWasteful`, for the many tiny packs that frequent snapshots leave. */
   mergeTiny(writer: PackWriter): void {
-    const sql = 'SELECT id, hash, used FROM packs WHERE bytes < ? ORDER BY used'
-    const tiny = this.#catalog
-      .rows<WastefulPack>(sql, tinyPackBytes)
-      .filter(([id]) => !this.retired.has(id))
+    const tiny = this.#packsWhere('bytes < ?', tinyPackBytes).filter(
+      ([id]) => !this.retired.has(id),
+    )
     if (tiny.length > tinyPacksMax) this.#move(tiny, writer, packBytesMax)
   }
 
@@ -91,7 +105,8 @@ export class PackUsage {
   /** Takes time for each file, so most frequent snapshots keep packs that they no longer use. */
   recount(): void {
     const catalog = this.#catalog
-    const used = new Map(catalog.rows<[number, number]>(usageSql))
+    const used = new Map(catalog.rows<[number, number]>(pagesSql))
+    for (const [id, , , bytes] of catalog.packUses('all')) used.set(id, (used.get(id) ?? 0) + bytes)
     assert(this.retired.isDisjointFrom(used), 'no chunk stays in a retired pack')
     for (const { id } of catalog.packs()) {
       catalog.run('UPDATE packs SET used = ? WHERE id = ?', used.get(id) ?? 0, id)
@@ -145,18 +160,21 @@ export class PackUsage {
 
   /** Those with the least to copy come first. */
   #wasteful(): WastefulPack[] {
-    const packsWhere = (condition: string, bytes: number) =>
-      this.#catalog.rows<WastefulPack>(
-        `SELECT id, hash, used FROM packs WHERE ${condition} ORDER BY used`,
-        bytes,
-      )
-    const small = packsWhere('bytes < ?', packBytesMax / 2)
-    const merged = small.length > smallPacksMax ? small.slice(0, -smallPacksMax / 2) : []
-    const all = [...merged, ...packsWhere('bytes - used > max(used, ?)', wastedBytesMin)]
-    const distinct = new Map(all.map(pack => [pack[0], pack]))
+    const sparse = this.#packsWhere('bytes - used > max(used, ?)', wastedBytesMin)
+    const distinct = new Map([...this.#excessSmallPacks(), ...sparse].map(pack => [pack[0], pack]))
     return [...distinct.values()]
       .filter(([id]) => !this.retired.has(id))
       .sort((a, b) => a[2] - b[2])
+  }
+
+  #excessSmallPacks(): WastefulPack[] {
+    const small = this.#packsWhere('bytes < ?', packBytesMax / 2)
+    return small.length > smallPacksMax ? small.slice(0, -smallPacksMax / 2) : []
+  }
+
+  #packsWhere(condition: string, bytes: number): WastefulPack[] {
+    const sql = `SELECT id, hash, used, bytes FROM packs WHERE ${condition} ORDER BY used`
+    return this.#catalog.rows<WastefulPack>(sql, bytes)
   }
 }
 

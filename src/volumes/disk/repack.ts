@@ -4,31 +4,29 @@
  */
 
 import { assert } from '../../base/errors.ts'
-import type { Catalog } from './catalog.ts'
+import type { Catalog, PackUse } from './catalog.ts'
 import { decodeExtents, extentsOf } from './format.ts'
 import type { PackWriter } from './pack-writer.ts'
 
 /** A pack is rewritten only if at least this much is obsolete: a sixteenth of a full pack. */
 const obsoleteBytesMin = 2 * 2 ** 20
-
-type Use = [pack: number, path: string, part: number, bytes: number]
-
-const usesSql = `SELECT value ->> 1, parts.path, number, sum(value ->> 3)
-  FROM parts, json_each(extents)
-  WHERE parts.page NOT IN (SELECT page FROM pages)
-    AND value ->> 1 IN (SELECT value FROM json_each(?))
-  GROUP BY 1, 2, 3`
+/** A frequent snapshot soon expires, so rewriting a pack pays only if a third of it is obsolete. */
+const frequentObsoletePart = 1 / 3
 
 /** Call it before the index is stored. The parts in new packs are marked as changed already. */
-export function dropObsoleteChunks(catalog: Catalog, writer: PackWriter): void {
+export function dropObsoleteChunks(catalog: Catalog, writer: PackWriter, isFrequent = false): void {
   if (writer.bytes < obsoleteBytesMin) return
   const drafts = writer.draftSizes()
-  const rows = catalog.rows<Use>(usesSql, JSON.stringify([...drafts.keys()]))
-  const usesByPack = Map.groupBy(rows, ([pack]) => pack)
+  const newUses = catalog.packUses('changed').filter(([pack]) => drafts.has(pack))
+  const usesByPack = Map.groupBy(newUses, ([pack]) => pack)
   const wasteful = Array.from(drafts, ([id, bytes]) => {
     const uses = usesByPack.get(id) ?? []
     return { id, bytes, uses, usedBytes: uses.reduce((sum, use) => sum + use[3], 0) }
-  }).filter(({ bytes, usedBytes }) => bytes - usedBytes >= obsoleteBytesMin)
+  }).filter(
+    ({ bytes, usedBytes }) =>
+      bytes - usedBytes >=
+      Math.max(obsoleteBytesMin, isFrequent ? bytes * frequentObsoletePart : 0),
+  )
   // No chunk may move into a pack that is about to be deleted.
   if (wasteful.length > 0) writer.endPack()
   for (const { id, uses, usedBytes } of wasteful) {
@@ -38,7 +36,7 @@ export function dropObsoleteChunks(catalog: Catalog, writer: PackWriter): void {
   }
 }
 
-function moveChunks(catalog: Catalog, writer: PackWriter, [pack, path, number]: Use): void {
+function moveChunks(catalog: Catalog, writer: PackWriter, [pack, path, number]: PackUse): void {
   const part = catalog.part(path, number)
   assert(part !== undefined, 'a part that uses a pack exists')
   const chunks = writer.copyFromDraft(pack, decodeExtents(part.extents))
