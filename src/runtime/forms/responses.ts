@@ -1,5 +1,6 @@
 /** Takes the `Response` of a handler, whichever implementation of that class has made it. */
 import { builtins } from '#builtins'
+import { allowsBody } from './statuses.ts'
 
 const decodedCodings = /^(?:(?:x-)?gzip|(?:x-)?deflate|br|zstd)$/i
 
@@ -26,11 +27,6 @@ function copyOf(response: Response): Response {
     headers.delete('content-length')
   }
   return new Response(allowsBody(status) ? response.body : null, { status, headers })
-}
-
-/** Node's `Response` refuses a body with any other status, even an empty one. */
-export function allowsBody(status: number): boolean {
-  return status !== 204 && status !== 205 && status !== 304
 }
 
 /** node-fetch has `raw` in place of `getSetCookie`. */

@@ -6,6 +6,7 @@ import type { Builtins } from '../builtins.ts'
 import { cookieLine, NodeCookieJar } from './cookies.ts'
 import { normalised } from './function-text.ts'
 import { newRequest } from './requests.ts'
+import { textResponse } from './text-responses.ts'
 
 const load = createRequire(import.meta.url)
 
@@ -18,15 +19,8 @@ export const builtins: Builtins = {
   stripAnsi: stripVTControlCharacters,
   sourceOf,
   newRequest,
-  finalResponse: (text, init) => Object.assign(new Response(null, init), { [textKey]: text }),
+  finalResponse: textResponse,
   isEditable,
-}
-
-/** Node would turn the text of a `finalResponse` into a stream, so it is kept beside the body. */
-const textKey = Symbol('text')
-
-export function textOf(response: Response & { [textKey]?: string }): string | undefined {
-  return response[textKey]
 }
 
 /** `fetch` and `Response.redirect` freeze the headers. `decoding-fetch.ts` may replace them. */

@@ -3,13 +3,14 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { isShortLength } from '../call.ts'
 import type { Calls } from '../calls.ts'
 import type { CallServer } from '../engine.ts'
-import { textOf } from './builtins.ts'
 import { newCallController, newRequest, streamOf } from './requests.ts'
+import { deferTextBodies, unreadTextOf } from './text-responses.ts'
 
 /** A request's body is read this far ahead of its handler. */
 const aheadBytes = 64 * 1024
 
 export function serveCalls(path: string, calls: Calls): CallServer {
+  deferTextBodies()
   // fnd enforces the timeouts, and closes idle connections.
   const options = { requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0 }
   const server = createServer(options, (incoming, outgoing) => {
@@ -111,8 +112,9 @@ type Piece = Uint8Array | string
 type Reader = ReadableStreamDefaultReader<Piece>
 
 async function send(response: Response, outgoing: ServerResponse): Promise<void> {
+  const text = unreadTextOf(response)
+  if (text !== undefined || response.body === null) return sendWhole(response, outgoing, text)
   const { status, headers, body } = response
-  if (body === null) return sendWhole(response, outgoing, textOf(response))
   const reader = body.getReader() as Reader
   const cancel = () => void reader.cancel().catch(() => undefined)
   if (outgoing.destroyed) return cancel()
