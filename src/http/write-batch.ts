@@ -15,6 +15,19 @@ export function writeSoon(writer: BatchedWriter): void {
   if (writers.push(writer) === 1) setImmediate(writeAll)
 }
 
+let turnEnd: Promise<void> | undefined
+
+/** For a writer that is an asynchronous loop. It resumes together with the others. */
+export function endOfTurn(): Promise<void> {
+  turnEnd ??= new Promise(resolve => {
+    setImmediate(() => {
+      turnEnd = undefined
+      resolve()
+    })
+  })
+  return turnEnd
+}
+
 /** A bug costs only this writer's connection, and not the rest of the batch. */
 export function writeNow(writer: BatchedWriter): void {
   try {

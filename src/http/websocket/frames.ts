@@ -40,28 +40,33 @@ const keyBytes = 4
 const shortBytesMax = 125
 const nothing: Buffer = Buffer.alloc(0)
 
-/**
- * As a client fnd masks with zeros: masks protect proxies that might take frames for HTTP, and
- * there is none between fnd and a function.
- */
-function frameHead(opcode: number, length: number, sender: Sender, isFinal = true): Buffer {
-  const extra = length <= shortBytesMax ? 0 : length <= 0xffff ? 2 : 8
-  const head = Buffer.alloc(2 + extra + (sender === 'client' ? keyBytes : 0))
-  head[0] = (isFinal ? finalBit : 0) | opcode
-  head[1] = (sender === 'client' ? maskBit : 0) | (extra === 0 ? length : extra === 2 ? 126 : 127)
-  if (extra === 2) head.writeUInt16BE(length, 2)
-  if (extra === 8) head.writeUInt32BE(length, 6)
-  return head
+function lengthBytesOf(length: number): number {
+  return length <= shortBytesMax ? 0 : length <= 0xffff ? 2 : 8
 }
 
-/** Returns the frames in one buffer of its own. */
+/**
+ * Returns the frames in one buffer of its own. As a client fnd masks with zeros: masks protect
+ * proxies that might take frames for HTTP, and there is none between fnd and a function.
+ */
 export function encodeFrames(frames: readonly Frame[], sender: Sender): Buffer {
-  return Buffer.concat(
-    frames.flatMap(({ opcode, isFinal, payload }) => [
-      frameHead(opcode, payload.length, sender, isFinal),
-      payload,
-    ]),
-  )
+  const [mask, zeroBytes] = sender === 'client' ? [maskBit, keyBytes] : [0, 0]
+  let size = 0
+  for (const { payload } of frames)
+    size += 2 + lengthBytesOf(payload.length) + zeroBytes + payload.length
+  const bytes = Buffer.allocUnsafe(size)
+  let at = 0
+  for (const { opcode, isFinal, payload } of frames) {
+    const { length } = payload
+    const extra = lengthBytesOf(length)
+    bytes[at++] = (isFinal ? finalBit : 0) | opcode
+    bytes[at++] = mask | (extra === 0 ? length : extra === 2 ? 126 : 127)
+    if (extra === 2) at = bytes.writeUInt16BE(length, at)
+    if (extra === 8) at = bytes.writeBigUInt64BE(BigInt(length), at)
+    if (zeroBytes > 0) at = bytes.writeUInt32BE(0, at)
+    bytes.set(payload, at)
+    at += length
+  }
+  return bytes
 }
 
 export function closePayload(code: number, reason = ''): Buffer {

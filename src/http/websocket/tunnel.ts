@@ -3,11 +3,13 @@
  * cleanly at any time. Backpressure applies in both directions.
  */
 import { Claim, type Holder, unchargedBytes } from '../../base/buffers.ts'
+import { reportFault } from '../../base/faults.ts'
 import { ExchangeError } from '../client/exchange-error.ts'
 import { type ReadAhead, readAheadOf } from '../read-ahead.ts'
 import { free, isExpected } from '../relay.ts'
 import { cancel } from '../server/response.ts'
 import type { Receiver, Transport } from '../server/transport.ts'
+import { type BatchedWriter, endOfTurn, writeSoon } from '../write-batch.ts'
 import {
   closeCodes,
   closePayload,
@@ -31,6 +33,8 @@ const unresponsiveChecksMax = 18
 const flushWaitMs = 60_000
 /** Frames read before other connections get a turn: one piece may hold 80,000 empty ones. */
 const framesPerTurn = 128
+/** A piece up to this size is passed on at the end of the turn, with those of other connections. */
+const batchedBytesMax = unchargedBytes
 const goingAway = closePayload(closeCodes.goingAway)
 const tryLater = closePayload(closeCodes.overloaded, 'the node has no memory for this connection')
 
@@ -38,7 +42,7 @@ function control(opcode: number, payload: Buffer = Buffer.alloc(0)): Frame[] {
   return [{ opcode, isFinal: true, payload }]
 }
 
-export class Tunnel implements Receiver, Holder {
+export class Tunnel implements Receiver, Holder, BatchedWriter {
   /** Frames for the function. */
   readonly outgoing: ReadableStream<Uint8Array>
   readonly #fromCaller = new MessageReader('client')
@@ -56,7 +60,7 @@ export class Tunnel implements Receiver, Holder {
   #idleChecks = 0
   /** Like `#idleChecks`, but excludes checks during which fnd had paused reading. */
   #unresponsiveChecks = 0
-  /** Frames of the caller wait for the next turn, and its socket is paused meanwhile. */
+  /** Frames of the caller wait for the end of the turn. */
   #hasBacklog = false
   #hasCallerEnded = false
   /** The last ping without a pong; earlier ones need none (RFC 6455 §5.5.3). */
@@ -89,8 +93,9 @@ export class Tunnel implements Receiver, Holder {
     this.#pinger = setInterval(() => this.#checkCaller(), checkEveryMs).unref()
     try {
       for (let read = await incoming.read(); !read.done; read = await incoming.read()) {
-        if (this.#caller === undefined) continue
         const { buffer, byteOffset, length } = read.value
+        if (length <= batchedBytesMax) await endOfTurn()
+        if (this.#caller === undefined) continue
         this.#fromFunction.push(Buffer.from(buffer, byteOffset, length))
         while (!this.#deliver()) await new Promise(setImmediate)
         const drained = caller.drained()
@@ -125,9 +130,21 @@ export class Tunnel implements Receiver, Holder {
     this.#idleChecks = 0
     this.#unresponsiveChecks = 0
     this.#fromCaller.push(bytes)
-    if (this.#hasBacklog) return
+    if (this.#hasBacklog) return this.#caller?.pause()
+    this.#hasBacklog = bytes.length <= batchedBytesMax
+    if (this.#hasBacklog) return writeSoon(this)
     this.#readCaller()
     if (!this.#hasBacklog && this.#caller !== undefined) free(bytes)
+  }
+
+  writePending(): void {
+    this.#readCaller()
+  }
+
+  writeFailed(cause: unknown): void {
+    reportFault(cause, { operation: 'relaying a WebSocket' })
+    this.#hasBacklog = false
+    this.#caller?.destroy()
   }
 
   ended(): void {
