@@ -71,6 +71,31 @@ test('after two broken deploys, the hint returns to the version that serves', as
   expect((await work.run('versions undone/web')).stderr).toBe('')
 })
 
+test.each(['', '/web'])(
+  'after a failed rollback of the app%s, another guesses nothing',
+  async fn => {
+    const app = fn ? 'one' : 'whole'
+    using service = await deployed(app)
+    const { gate, work, get } = service
+    const failsWithSecret = 'if (process.env.S) process.exit(1)\n'
+    work.write({ 'web/a.js': failsWithSecret + gate.files('two')['web/a.js'] })
+    await work.ok(`deploy web --app ${app}`)
+    work.write(gate.files('three'))
+    await work.ok(`deploy web --app ${app}`)
+    await work.ok(`secrets set ${app} S=1`)
+    await work.fails(`rollback ${app}${fn}`)
+    const history = await work.ok(`versions ${app}/`)
+    expect(history).toMatch(/^4 \(.*has not served\)/m)
+    expect(history).not.toContain('undone')
+
+    const command = `rollback ${app}/ --to`
+    expect(await work.fails(`rollback ${app}`)).toContain(`to keep that: fnd ${command} 3;`)
+    await work.ok(`${command} 3`)
+    expect(await get()).toBe('three - 1')
+    expect(await work.ok('status')).not.toContain('rollout-failed')
+  },
+)
+
 test('the hint has a rollback for each service that failed', async () => {
   using gate = new Gate()
   const project = 'name: pair\nservices: { one: { code: web }, two: { code: web } }'

@@ -3,7 +3,7 @@
 import { FndError } from '../../base/errors.ts'
 import { shellWord } from '../../base/shell-word.ts'
 import type { App } from '../../model/objects.ts'
-import { chainOf, type OpenDeploy, type Release } from '../../model/releases/release.ts'
+import { chainOf, hasServed, type OpenDeploy, type Release } from '../../model/releases/release.ts'
 import {
   earlierReleasesOf,
   findRecentFailure,
@@ -14,6 +14,7 @@ import { stoppedSetting } from '../../model/services/stopped.ts'
 import { restoringSetting } from '../../model/settings/settings.ts'
 import { batchMax } from '../../store/state/command-shape.ts'
 import type { ObjectCommand } from '../../store/state/commands.ts'
+import type { Reads } from '../../store/state/state.ts'
 import type { ProjectChange, RollbackInput } from '../../wire/deploys.ts'
 import type { AdminDeps, WithAdminRequest } from '../admin.ts'
 import type { WantedFilesDeps } from '../deploy/wanted-files.ts'
@@ -102,6 +103,9 @@ function decide(deps: Deps, app: App, input: RollbackInput, failure?: RecentFail
     throw impossible(`a rollback can make at most ${batchMax} changes; deploy the earlier files`)
   const { number, previous } = target.release
   if (target === usual && !target.plan.changes.some(hasEffect)) throw onlyKept(app, target)
+  const serving = releases.find(hasServed)?.number ?? 0
+  if (target === usual && !failed && number < serving && hasFailed(deps.state, releases[0]))
+    throw stillServing(app, serving, number)
   return { target, subject, next: previous === undefined ? undefined : number }
 }
 
@@ -143,6 +147,20 @@ function retriesOf({ state, clock }: Deps, app: App, { to }: RollbackInput): Obj
     .fns({ appId: app.id }, everyRow)
     .filter(({ id }) => state.rollout(id)?.failure)
     .map(({ id }) => ({ type: 'fn.update', id, atMs: clock.nowMs(), patch: { config: {} } }))
+}
+
+/** Whether the newest release waits for a function whose rollout has failed. */
+export function hasFailed(state: Reads, newest: Release | undefined): boolean {
+  return newest?.waitsFor.some(id => state.rollout(id)?.failure) ?? false
+}
+
+/** After a failed rollback, the user may mean to give it up, or to go further back. */
+function stillServing(app: App, serving: number, earlier: number): FndError {
+  const command = `fnd rollback ${shellWord(`${app.name}/`)} --to`
+  return impossible(
+    `the last rollback of ${app.name} has failed, and release ${serving} still serves; ` +
+      `to keep that: ${command} ${serving}; to go further back: ${command} ${earlier}`,
+  )
 }
 
 /** Going further back would undo a good deploy, and keep the change that the user may mean. */

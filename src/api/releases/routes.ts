@@ -13,7 +13,7 @@ import type { RouteHandlers } from '../handlers.ts'
 import { jsonResponse, timeText } from '../objects/json.ts'
 import type { SecretsDeps } from '../projects/secrets.ts'
 import { deployAttemptsApi } from './attempts.ts'
-import { rollBackApp } from './rollback.ts'
+import { hasFailed, rollBackApp } from './rollback.ts'
 
 /** The most unchanged functions that an item lists. */
 const unchangedMax = 200
@@ -60,12 +60,16 @@ function listHistory(state: Reads, app: App, ownId: string | undefined): WireDep
   const changed = [...new Set(recent.flatMap(one => one.changed))]
   const own = stored.find(({ id }) => id === ownId && !releases.some(one => one.id === id))
   const unfinished = own ?? (shown && { ...shown, changed, snapshots })
+  // A rollback that has not served has undone nothing, unless it is still under way.
+  const effective = releases.filter(
+    (one, at) => hasServed(one) || (at === 0 && !hasFailed(state, one)),
+  )
   const versionsIn = state.releasedVersions(app.id)
   return [...(unfinished ? [unfinished] : []), ...releases].map(one => {
     const failed = stored.findLast(
       other => other.number === one.number && other.snapshots?.length,
     )?.snapshots
-    const undoing = releases.findLast(
+    const undoing = effective.findLast(
       ({ number, to = Infinity }) => number > one.number && to < one.number,
     )
     const wire = toWire(one, versionsIn(one === unfinished ? number : one.number))

@@ -47,6 +47,7 @@ const tones: Readonly<Record<string, Tone>> = {
   ...{ paused: 'warn', behind: 'warn', slow: 'warn', draining: 'warn', degraded: 'warn' },
   backoff: 'bad',
   crashing: 'bad',
+  unhealthy: 'bad',
   'service-down': 'bad',
   'service-crashing': 'bad',
   'service-unhealthy': 'bad',

@@ -13,6 +13,7 @@ interface Described {
   readonly profiles: readonly string[]
   readonly undoes: number | null
   readonly undone_by: number | null
+  readonly kind?: string | undefined
   readonly served?: boolean | undefined
   readonly to?: number | null | undefined
   readonly summary?: string | null | undefined
@@ -29,10 +30,12 @@ export function describeReleaseChanges({ functions, app_changed, summary }: Desc
 /** Undefined for an ordinary release. */
 export function describeReleaseState(one: Described): string | undefined {
   if (one.incomplete) return 'unfinished deploy'
-  if (one.undoes !== null)
-    return typeof one.to === 'number' ? `rollback to ${one.to}` : `rollback of ${one.undoes}`
-  if (one.undone_by !== null) return 'undone'
-  return one.served === false ? 'has not served' : undefined
+  const isUnserved = one.served === false && one.kind !== 'record'
+  if (one.undoes === null)
+    return isUnserved ? 'has not served' : one.undone_by === null ? undefined : 'undone'
+  const rollback =
+    typeof one.to === 'number' ? `rollback to ${one.to}` : `rollback of ${one.undoes}`
+  return isUnserved ? `${rollback}, has not served` : rollback
 }
 
 export function describeReleaseFiles({ files, profiles }: Described): string {
