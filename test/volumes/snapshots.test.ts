@@ -168,7 +168,7 @@ test('packs that are lost or mostly unused are replaced', async () => {
   expect(contentOf(at('', 'copy'))).toEqual(contentOf(at('')))
 })
 
-test('frequent snapshots of scattered writes copy little else, and their packs stay bounded', () => {
+test('frequent snapshots of scattered writes copy little else, and keep few packs', () => {
   const [random, chunks] = [randomFrom(1), 4096]
   writeFileSync(at('db'), randomBytes(chunks * chunkBytes))
   const rounds = Array.from({ length: 12 }, () => {
