@@ -66,7 +66,7 @@ test('an upload is taken over even by a failed version, and a rollback unmounts'
   const web = shellService(['./media:/media'])
   await stack.deploy({ web }, { top: { 'x-fnd': { mounts: { './media': 'upload' } } } })
   await stack.sh('web', 'printf lost > /media/b')
-  await stack.ok('restart blog/web --yes')
+  await stack.ok('config set blog/web A=1 --yes')
   const filters = { label: [`fnd.io/app-id=${await fnd.appId('blog')}`] }
   const isAlone = async () =>
     (await daemon.docker.listContainers({ all: true, filters })).length === 1
