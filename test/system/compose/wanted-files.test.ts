@@ -94,7 +94,7 @@ test("an app's rollback has the same files with or without that of a stopped ser
   await stack.ok('stop paused/worker')
   for (const page of ['two', 'three']) await stack.release(page)
   await stack.ok('rollback paused/worker --yes')
-  await stack.ok('rollback paused --yes')
+  await stack.ok('rollback paused --to 2 --yes')
   expect(await stack.sh('web', 'cat /site/page /tmp/loaded')).toBe('twotwo')
   await stack.ok('stop paused')
 })
