@@ -11,6 +11,7 @@ import { buffer } from 'node:stream/consumers'
 import { $ } from 'bun'
 import { until } from '../../until.ts'
 import { type ServiceImageName, serviceImageOf } from '../docker/service-images.ts'
+import { inRunnerNetwork } from '../runner-network.ts'
 import { type Debian, debian12, installDebian } from './debian.ts'
 import { RootShell } from './root-shell.ts'
 
@@ -91,7 +92,8 @@ export class Machine extends RootShell implements AsyncDisposable {
   static async boot(name = 'node1', options: MachineOptions = {}): Promise<Machine> {
     if (Bun.which('systemd-nspawn') === null)
       throw new Error('systemd-nspawn is missing: install systemd-container')
-    const machine = new Machine(name, await installDebian(options.system ?? debian12), options)
+    const system = await installDebian(options.system ?? debian12, inRunnerNetwork)
+    const machine = new Machine(name, system, options)
     try {
       await machine.#booted()
     } catch (cause) {
