@@ -177,12 +177,12 @@ export class History {
     })
   }
 
-  /** A deploy that changes only stopped services has not served until they start. */
+  /** A deploy that only gives stopped services new versions has not served until they start. */
   #findUntried(names: readonly string[]): string[] {
     const sql = `SELECT id FROM fns JOIN untried_versions ON fn_id = id WHERE app_id = ? AND name = ?`
     const ids = names.flatMap(name => this.#tx.get(sql, this.#app.id, name)?.id ?? []).map(String)
     const isUntried = (id: string): boolean =>
-      !this.draft.isSaved(id) && findUntriedVersion(this.#tx, id) === this.draft.versionOf(id)
+      this.draft.hasNewVersion(id) && findUntriedVersion(this.#tx, id) === this.draft.versionOf(id)
     return ids.length === names.length && ids.every(isUntried) ? ids : []
   }
 

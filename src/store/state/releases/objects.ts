@@ -128,6 +128,11 @@ export class Draft {
     for (const object of objects) this.put(object)
   }
 
+  /** Whether the newest release lacks the version that a function has in the draft. */
+  hasNewVersion(id: string): boolean {
+    return !this.isSaved(id) && this.#find(id, this.number)?.version !== this.versionOf(id)
+  }
+
   /** The version of a function in the draft, or 0 for another object. */
   versionOf(id: string): number | undefined {
     const row = this.#find(id, open)

@@ -147,6 +147,18 @@ test('a change by hand does not wait for a stopped service whose deploy has not 
   expect(shop.earlier()).toEqual(['3 web:2 good', '1 web:1'])
 })
 
+test('a deploy of only settings does not wait for the version of an earlier one', () => {
+  using shop = openShop(13)
+  for (const id of ['db', 'web']) shop.create(id)
+  const last = (id: string) => ({ deploy: markOf(id, { isComplete: true }) })
+  shop.deploy('db', 'db:2', { deploy: markOf('both'), rollout: { id: 'r', atMs, fnIds: ['db'] } })
+  shop.run({ type: 'rollout.finish', fnId: 'db', id: 'r', isUntried: true })
+  shop.deploy('web', 'web:2', last('both'))
+  shop.run({ type: 'fn.update', id: 'db', atMs, patch: { timeoutS: 7 }, ...last('settings') })
+  shop.deploy('web', 'web:3', last('code'))
+  expect(shop.earlier().slice(0, 2)).toEqual(['4 db:2 web:2', '3 db:2 web:2'])
+})
+
 test('a function whose deploy has failed is saved as it serves', () => {
   using shop = openShop(13)
   for (const id of ['api', 'web']) shop.create(id)
