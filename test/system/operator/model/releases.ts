@@ -129,9 +129,10 @@ function untriedSince(before: App, { app, stopped }: Model): string[] {
   const services = { ...app.services }
   const names = stopped.filter(name => before.services[name]?.version !== services[name]?.version)
   for (const name of names) services[name] = before.services[name] as Service
-  // The host name belongs to `web`.
-  const host = names.includes('web') ? before.host : app.host
-  return Bun.deepEquals(before, { ...app, services, host }) ? names : []
+  // The host name belongs to `web`, and the port to `db`.
+  const { host } = names.includes('web') ? before : app
+  const { port } = names.includes('db') ? before : app
+  return Bun.deepEquals(before, { ...app, services, host, port }) ? names : []
 }
 
 function keptSince(before: App, after: App): string[] {
@@ -147,7 +148,8 @@ function goTo(model: Model, position: number): Outcome[] {
     : lastServedOf(model)
   const changes = !Bun.deepEquals(before, release.app) || model.canary !== undefined
   const app = structuredClone(release.app)
-  Object.assign(model, { app, canary: undefined, leftOver: undefined, hasFailed: false })
+  const leftOver = changes ? undefined : model.leftOver
+  Object.assign(model, { app, canary: undefined, leftOver, hasFailed: false })
   if (changes) save(model, { previous })
   return [{ model, codes: [0], kept: keptSince(before, app) }]
 }
