@@ -23,9 +23,12 @@ const leftOut: Readonly<Record<string, (call: Call, sample: string) => boolean>>
   // The second time, 0.8.0 loses Fn-Http-Status and the headers of the FDK.
   'a response that is used twice, for a caller by id': ({ order, way }) =>
     order.result === 'reused' && way.startsWith('invoke'),
-  // 0.9.0 names the length of a body that this status cannot have.
-  'HEAD to a Lambda handler that gives a body to a status without one': (call, sample) =>
-    sample.startsWith('lambda') && call.method === 'HEAD' && call.order.status === 205,
+  // 0.9.0 passes that body on to a caller by id, and names its length to HEAD.
+  'a Lambda handler that gives a body to a status without one': ({ order, way, method }, sample) =>
+    (sample === 'lambda' ? [205] : sample === 'lambda-stream' ? [204, 205, 304] : []).includes(
+      order.status,
+    ) &&
+    (method === 'HEAD' || way.startsWith('invoke')),
   // The head and the failure race each other.
   'a stream that fails when no caller reads it': call =>
     call.order.body === 'failing stream' && isBodyUnseen(call),
