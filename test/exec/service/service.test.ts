@@ -46,6 +46,28 @@ test('scripts and commands of packages run on the embedded runtime', async () =>
   expect(await run(facts)).toEqual(['object', ['--c'], 'prestart web\nfirst\nb\n'])
 })
 
+test('a pause of the process, as for a snapshot, makes no bind fail', async () => {
+  const { run } = await deployService(fnd)
+  const errors = await run(`(async () => {
+    const script = 'until [ -e done ]; do kill -STOP $PPID; kill -CONT $PPID; done'
+    const pauses = Bun.spawn(['sh', '-c', script])
+    const errors = new Set()
+    for (let port = 7000; port < 7100; port++) {
+      try {
+        Bun.listen({ hostname: '127.0.0.1', port, socket: { data() {} } }).stop()
+        const udp = await Bun.udpSocket({ hostname: '127.0.0.1' })
+        udp.close()
+      } catch (error) {
+        errors.add(error.message)
+      }
+    }
+    fs.writeFileSync('done', '')
+    await pauses.exited
+    return [...errors]
+  })()`)
+  expect(errors).toEqual([])
+})
+
 test('npm finds a workspace by its name', async () => {
   const { run } = await deployService(fnd, {
     web: 'npm start -w @shop/api',

@@ -146,6 +146,7 @@ export class BindWatch {
     if (fd < 0) return false
     try {
       if (socketOption(fd, SO_TYPE) !== SOCK_STREAM) return false
+      if (this.#sockets.has(portOf(fd) ?? 0)) return true
       const requested = name.readUInt16BE(2)
       // A server that restarts, or first tests its port, gets the same one again.
       const former = this.#bound.get(requested) ?? (requested === this.#freePort ? requested : 0)

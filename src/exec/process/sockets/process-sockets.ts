@@ -84,7 +84,9 @@ export class ProcessSockets {
     if (socketOption(fd, SO_TYPE) !== SOCK_DGRAM) return undefined
     const name = readMemory(thread, address, bytes)
     if (!isNetworkName(name) || isPrivileged(name.readUInt16BE(2))) return undefined
-    const result = syscall('bind', fd, name, name.length)
+    const [requested, present] = [name.readUInt16BE(2), localNameOf(fd)?.readUInt16BE(2)]
+    const isRepeat = Boolean(present) && (requested === 0 || requested === present)
+    const result = isRepeat ? 0 : syscall('bind', fd, name, name.length)
     if (result === 0) this.#add(fd, 'udp')
     return result
   }
