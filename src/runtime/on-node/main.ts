@@ -14,6 +14,7 @@ import { startRuntime } from '../start.ts'
 import { mainFileKey } from './compiler/protocol.ts'
 import { removeHeadersOfDecodedBodies } from './decoding-fetch.ts'
 import { interceptOwnPorts } from './own-ports.ts'
+import { acceptDeferredRequests } from './requests.ts'
 import { serveCalls } from './server.ts'
 import { openTickets } from './tickets.ts'
 import { addWorkerGlobals } from './worker-globals.ts'
@@ -28,6 +29,7 @@ const node: Engine = {
     Object.defineProperty(process, Symbol.for(mainFileKey), { get: () => mainFile })
     Object.assign(globalThis, { awslambda })
     collectSmallHeapAlone()
+    acceptDeferredRequests()
     removeHeadersOfDecodedBodies()
     if (manifest.platform === 'cloudflare') addWorkerGlobals()
     interceptor.installNode()

@@ -1,108 +1,188 @@
 /**
- * Makes Node's own `Request` objects cheaply. Look-alikes would be cheaper still, but `fetch` and
- * the `Request` constructor do not accept them.
+ * Defers the making of Node's `Request`, whose stream and signal cost more than the rest of a call.
+ * A handler gets an object of a subclass that has not run Node's constructor. It has the usual
+ * members itself. For the others, and for `fetch` and `new Request`, the real one is made then.
  */
+import { redirectMembers } from './redirect.ts'
 
 /** The function's code may replace the globals. */
-const { AbortController, Request: NodeRequest, ReadableStream } = globalThis
+const { Headers, Request: NodeRequest, ReadableStream } = globalThis
 
-const contentKey = Symbol('content')
-type WholeStream = ReadableStream<Uint8Array> & { [contentKey]?: Uint8Array }
+export interface RequestParts {
+  readonly url: string
+  readonly method: string
+  readonly headers: Headers
+  /** Bytes if the body has arrived whole. */
+  readonly body: Uint8Array | ReadableStream<Uint8Array> | null
+  /** Returns the same signal each time. */
+  readonly signalOf: () => AbortSignal
+}
 
-/** A body that has arrived whole. */
-export function streamOf(content: Uint8Array): ReadableStream<Uint8Array> {
-  const stream: WholeStream = new ReadableStream({
-    start(controller) {
-      controller.enqueue(content)
-      controller.close()
-    },
-  })
-  return Object.defineProperty(stream, contentKey, { value: content })
+interface State {
+  readonly parts: RequestParts
+  href: string | undefined
+  /** Whether the whole body has been read without the real request. */
+  isRead: boolean
+  real: Request | undefined
+}
+
+const stateKey = Symbol('state')
+type Deferred = Request & { [stateKey]: State }
+
+function stateOf(value: unknown): State | undefined {
+  return (value as Partial<Deferred> | null | undefined)?.[stateKey]
 }
 
 const decoder = new TextDecoder()
 
-/** Marks an untouched whole body as used, and returns its text. */
-function takeText(request: Request): string | undefined {
-  const body = request.body as WholeStream | null
-  const content = body?.[contentKey]
-  if (body === null || content === undefined || body.locked || request.bodyUsed) return undefined
-  void body.getReader().read()
-  return decoder.decode(content)
+function isUntouched({ isRead, real }: State): boolean {
+  return !isRead && real === undefined
 }
 
-/** Decodes a whole body without collecting it from its stream. Its name is that of Node's class. */
-const WholeRequest = class Request extends (NodeRequest as new (...args: never[]) => object) {
+/** Marks an untouched whole body as used, and returns it. */
+function takeWhole(state: State): Uint8Array | undefined {
+  const { body } = state.parts
+  if (!(body instanceof Uint8Array) || !isUntouched(state)) return undefined
+  state.isRead = true
+  return body
+}
+
+/** Its name is that of Node's class. */
+const { prototype } = class Request {
+  declare [stateKey]: State
+
+  get url(): string {
+    const state = this[stateKey]
+    state.href ??= new URL(state.parts.url).href
+    return state.href
+  }
+
+  get method(): string {
+    return this[stateKey].parts.method
+  }
+
+  get headers(): Headers {
+    return this[stateKey].parts.headers
+  }
+
+  get signal(): AbortSignal {
+    return this[stateKey].parts.signalOf()
+  }
+
   async text(): Promise<string> {
-    return takeText(this as never) ?? NodeRequest.prototype.text.call(this)
+    const whole = takeWhole(this[stateKey])
+    return whole ? decoder.decode(whole) : NodeRequest.prototype.text.call(this)
   }
 
   async json(): Promise<unknown> {
-    const text = takeText(this as never)
-    return text === undefined ? NodeRequest.prototype.json.call(this) : JSON.parse(text)
+    const whole = takeWhole(this[stateKey])
+    return whole ? JSON.parse(decoder.decode(whole)) : NodeRequest.prototype.json.call(this)
   }
-} as unknown as typeof NodeRequest
 
-function construct(url: string, init: RequestInit): Request {
-  const isWhole = (init.body as WholeStream | null)?.[contentKey] !== undefined
-  return new (isWhole ? WholeRequest : NodeRequest)(url, init)
+  async arrayBuffer(): Promise<ArrayBufferLike> {
+    const whole = takeWhole(this[stateKey])
+    return whole ? new Uint8Array(whole).buffer : NodeRequest.prototype.arrayBuffer.call(this)
+  }
+
+  clone(): unknown {
+    const state = this[stateKey]
+    const { parts } = state
+    const isShared = isUntouched(state) && !(parts.body instanceof ReadableStream)
+    const body = isShared ? parts.body : realOf(state).clone().body
+    return deferredRequest({ ...parts, headers: new Headers(parts.headers), body })
+  }
+}
+Object.setPrototypeOf(prototype, NodeRequest.prototype)
+Reflect.deleteProperty(prototype, 'constructor')
+
+export function deferredRequest(parts: RequestParts): Request {
+  const value: State = { parts, href: undefined, isRead: false, real: undefined }
+  return Object.defineProperty(Object.create(prototype), stateKey, { value })
 }
 
-const controllerKey = Symbol('controller')
-type OwnSignal = AbortSignal & { [controllerKey]?: AbortController }
-
-/** Requests that get this controller's signal share it, instead of following it. */
-export function newCallController(): AbortController {
-  const controller = new AbortController()
-  ;(controller.signal as OwnSignal)[controllerKey] = controller
-  return controller
+/** A request as `init` is used no further, so its untouched whole body is simply passed on. */
+export function newRequest(url: string, init: RequestInit | Request): Request {
+  const state = stateOf(init)
+  const headers = new Headers(init.headers)
+  if (state !== undefined && isUntouched(state))
+    return deferredRequest({ ...state.parts, url, headers })
+  const { method = 'GET', body = null } = init
+  const signal = init.signal ?? new AbortController().signal
+  return deferredRequest({ url, method, headers, body: body as never, signalOf: () => signal })
 }
 
 /** Node's `Request` refuses these methods, and a body with GET or HEAD. */
 const refusedMethods = /^(?:CONNECT|TRACE|TRACK)$/i
 
-export function newRequest(url: string, init: RequestInit | Request): Request {
-  const { method = 'GET', headers, body = null, signal } = init
+/** The result has no headers, and does not follow the signal, which is costly. */
+function construct({ parts, isRead }: State): Request {
+  const { url, method } = parts
+  const body = parts.body instanceof Uint8Array ? streamOf(parts.body) : parts.body
   const isRefused = refusedMethods.test(method) || (body !== null && /^(?:GET|HEAD)$/.test(method))
-  const options = { method: isRefused ? 'POST' : method, headers, body, duplex: 'half' }
-  const request = requestWithSignal(url, options as RequestInit, signal)
-  return isRefused ? Object.defineProperty(request, 'method', { value: method }) : request
+  const init = { method: isRefused ? 'POST' : method, body, duplex: 'half' }
+  const real = new NodeRequest(url, init as RequestInit)
+  if (isRead) void body?.getReader().read()
+  return real
 }
 
-/** False once this version of Node has shown that `requestWithController` has no effect. */
-let canShareSignals = true
-
-function requestWithSignal(url: string, init: RequestInit, signal?: OwnSignal | null): Request {
-  if (!signal) return construct(url, init)
-  const controller = signal[controllerKey]
-  if (controller !== undefined && canShareSignals) {
-    const request = requestWithController(url, init, controller)
-    canShareSignals = request.signal === signal
-    if (canShareSignals) return request
-  }
-  // A request's own signal stops following the given one once the request has been collected.
-  return Object.defineProperty(construct(url, { ...init, signal }), 'signal', { value: signal })
+function streamOf(content: Uint8Array): ReadableStream<Uint8Array> {
+  return new ReadableStream({
+    start(controller) {
+      controller.enqueue(content)
+      controller.close()
+    },
+  })
 }
 
-let offered: AbortController | undefined
-
-function OfferedController(): AbortController | undefined {
-  return offered
+function realOf(state: State): Request {
+  state.real ??= construct(state)
+  return state.real
 }
 
-/**
- * A request follows the option `signal` through weak references, which cost more than all the rest
- * of a call. Its constructor makes its own signal with the global `AbortController`, so it is given
- * this one in that way. No other code runs meanwhile.
- */
-function requestWithController(url: string, init: RequestInit, controller: AbortController) {
-  const present = globalThis.AbortController
-  offered = controller
-  Reflect.set(globalThis, 'AbortController', OfferedController)
-  try {
-    return construct(url, init)
-  } finally {
-    Reflect.set(globalThis, 'AbortController', present)
-    offered = undefined
-  }
+/** The handler may have changed the headers since the real request was last used. */
+function realWithHeadersOf(state: State): Request {
+  const real = realOf(state)
+  for (const name of [...real.headers.keys()]) real.headers.delete(name)
+  for (const [name, value] of state.parts.headers) real.headers.append(name, value)
+  return real
+}
+
+/** The arguments of `fetch` or `new Request`, as Node takes them. */
+function withRealInput(args: readonly unknown[]): readonly unknown[] {
+  const state = stateOf(args[0])
+  if (state === undefined) return args
+  const init = (args[1] ?? {}) as RequestInit
+  const signal = { value: state.parts.signalOf() }
+  const withSignal = init.signal === undefined ? Object.create(init, { signal }) : init
+  return [realWithHeadersOf(state), withSignal]
+}
+
+function redirect(names: readonly string[], holderOf: (state: State) => Request): void {
+  redirectMembers(NodeRequest.prototype, names, request => {
+    const state = stateOf(request)
+    return state === undefined ? request : holderOf(state)
+  })
+}
+
+/** Must run before the first call, and before the function's code can keep the globals. */
+export function acceptDeferredRequests(): void {
+  const needHeaders = ['blob', 'clone', 'formData', 'headers']
+  const others = Object.getOwnPropertyNames(NodeRequest.prototype).filter(
+    name => name !== 'constructor' && !needHeaders.includes(name),
+  )
+  redirect(needHeaders, realWithHeadersOf)
+  redirect(others, realOf)
+  const accepting: typeof Request = new Proxy(NodeRequest, {
+    construct: (_, args, target) =>
+      Reflect.construct(
+        NodeRequest,
+        withRealInput(args),
+        target === accepting ? NodeRequest : target,
+      ),
+  })
+  NodeRequest.prototype.constructor = accepting
+  globalThis.Request = accepting
+  globalThis.fetch = new Proxy(globalThis.fetch, {
+    apply: (own, receiver, args) => Reflect.apply(own, receiver, withRealInput(args)),
+  })
 }

@@ -3,8 +3,11 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { isShortLength } from '../call.ts'
 import type { Calls } from '../calls.ts'
 import type { CallServer } from '../engine.ts'
-import { newCallController, newRequest, streamOf } from './requests.ts'
+import { deferredRequest } from './requests.ts'
 import { deferTextBodies, unreadTextOf } from './text-responses.ts'
+
+/** The function's code may replace the globals. */
+const { AbortController, Headers } = globalThis
 
 /** A request's body is read this far ahead of its handler. */
 const aheadBytes = 64 * 1024
@@ -36,7 +39,7 @@ async function serveCall(
 ): Promise<void> {
   try {
     const length = Number(incoming.headers['content-length'])
-    const whole = isShortLength(length) ? streamOf(await readWhole(incoming, length)) : undefined
+    const whole = isShortLength(length) ? await readWhole(incoming, length) : undefined
     const request = requestOf(incoming, outgoing, whole)
     await send(await (calls.refusalOf(request) ?? calls.run(request)), outgoing)
   } catch (error) {
@@ -63,20 +66,31 @@ function readWhole(incoming: IncomingMessage, length: number): Promise<Uint8Arra
 function requestOf(
   incoming: IncomingMessage,
   outgoing: ServerResponse,
-  whole: ReadableStream<Uint8Array> | undefined,
+  whole: Uint8Array | undefined,
 ): Request {
   const { method = 'GET', url, rawHeaders, headers: fields } = incoming
-  const caller = newCallController()
-  outgoing.on('close', () => {
-    if (!outgoing.writableFinished) caller.abort()
-  })
   const hasBody = Number(fields['content-length']) > 0 || 'transfer-encoding' in fields
   const body = whole ?? (hasBody ? bodyOf(incoming, outgoing) : null)
-  const request = newRequest(`http://${fields.host}${url}`, { method, body, signal: caller.signal })
-  const { headers } = request
+  const headers = new Headers()
   for (let at = 0; at < rawHeaders.length; at += 2)
     headers.append(rawHeaders[at] ?? '', rawHeaders[at + 1] ?? '')
-  return request
+  let signal: AbortSignal | undefined
+  const signalOf = (): AbortSignal => {
+    signal ??= callerSignalOf(outgoing)
+    return signal
+  }
+  return deferredRequest({ url: `http://${fields.host}${url}`, method, headers, body, signalOf })
+}
+
+/** It is aborted when the caller leaves before the end of the response. */
+function callerSignalOf(outgoing: ServerResponse): AbortSignal {
+  const caller = new AbortController()
+  const check = (): void => {
+    if (!outgoing.writableFinished) caller.abort()
+  }
+  if (outgoing.closed) check()
+  else outgoing.once('close', check)
+  return caller.signal
 }
 
 function bodyOf(incoming: IncomingMessage, outgoing: ServerResponse): ReadableStream<Uint8Array> {

@@ -4,6 +4,7 @@
  * body only if the function's code reads it.
  */
 import { allowsBody } from '../forms/statuses.ts'
+import { redirectMembers } from './redirect.ts'
 
 /** The function's code may replace the global. */
 const { Response: NodeResponse } = globalThis
@@ -50,15 +51,7 @@ function holderOfBody(response: TextResponse): Response {
 const readers = ['body', 'bodyUsed', 'arrayBuffer', 'blob', 'bytes', 'formData', 'json', 'text']
 
 function redirectReaders(prototype: Response): void {
-  for (const name of readers) {
-    const descriptor = Object.getOwnPropertyDescriptor(prototype, name)
-    if (descriptor === undefined) continue
-    const kind = descriptor.get === undefined ? 'value' : 'get'
-    const read = new Proxy(descriptor[kind], {
-      apply: (own, response, args) => Reflect.apply(own, holderOfBody(response), args),
-    })
-    Object.defineProperty(prototype, name, { [kind]: read })
-  }
+  redirectMembers(prototype, readers, holderOfBody)
   const cloneHead = prototype.clone
   prototype.clone = function clone(this: TextResponse): Response {
     const body = this[bodyKey]
