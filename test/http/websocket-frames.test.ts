@@ -55,6 +55,25 @@ test('fragments with pings between them arrive in order, however the bytes are s
 })
 
 test.each([
+  ['text', '818201020304' + '6060', '818200000000' + '6162'],
+  ['text beyond ASCII', '818201020304' + 'c2b4', '818200000000' + 'c3b6'],
+  ['bytes', '828101020304' + 'fe', '828100000000' + 'ff'],
+  ['text that is not UTF-8', '818101020304' + 'fe', undefined],
+  ['a first fragment', '018001020304', undefined],
+  ['a ping', '898001020304', undefined],
+  ['half a frame', '818201020304' + '60', undefined],
+  ['two frames', '818001020304'.repeat(2), undefined],
+  ['a frame without a mask', '8100', undefined],
+])('only one valid message of a client is passed on as its piece: %s', (_, hex, passed) => {
+  const piece = Buffer.from(hex, 'hex')
+  const [reader, inMessage] = [new MessageReader('client'), new MessageReader('client')]
+  inMessage.push(Buffer.from('018001020304', 'hex'))
+  inMessage.next()
+  expect(inMessage.isWholeMessage(piece)).toBe(false)
+  expect(reader.isWholeMessage(piece) ? piece.toString('hex') : undefined).toBe(passed)
+})
+
+test.each([
   ['a reserved bit', 'c100', 'malformed'],
   ['an unknown opcode', '8300', 'malformed'],
   ['a mask', '8180', 'malformed'],

@@ -1,5 +1,8 @@
 import { afterEach, expect, jest, test } from 'bun:test'
+import * as fc from 'fast-check'
+import { shortcutOf } from '../../src/http/shortcut.ts'
 import { Tunnel } from '../../src/http/websocket/tunnel.ts'
+import { seeded } from '../seed.ts'
 import { MemoryTransport, nextTurn } from './memory-transport.ts'
 
 afterEach(() => void jest.useRealTimers())
@@ -70,4 +73,61 @@ test("a function's flood is delivered over many turns", async () => {
   expect(caller.written.length).toBeWithin(1, flood.length)
   await turns(50)
   expect(caller.written).toBe(flood)
+})
+
+/** Which messages go past the streams depends on their sizes, and on when they arrive. */
+const arrivals = fc.array(
+  fc.record({
+    length: fc.constantFrom(1, 125, 3000, 5000),
+    splitAt: fc.constantFrom(0, 0, 0, 1),
+    turnCount: fc.nat(3),
+  }),
+)
+
+function binaryFrame(length: number, fill: number, key: string): string {
+  const mask = key === '' ? 0 : 0x80
+  const size = length < 126 ? [mask | length] : [mask | 126, length >> 8, length & 0xff]
+  return String.fromCharCode(0x82, ...size) + key + String.fromCharCode(fill).repeat(length)
+}
+
+test('messages keep their order in both directions, and precede the close', async () => {
+  const property = fc.property(arrivals, async all => {
+    const [caller, tunnel] = [new MemoryTransport(), new Tunnel()]
+    caller.receiver = tunnel
+    let sink!: ReadableStreamDefaultController
+    const frames = new ReadableStream({ start: own => void (sink = own) })
+    const running = tunnel.run(caller, frames)
+    const seen = { toFunction: '' }
+    const wanted = { toCaller: '', toFunction: '' }
+    const receive = (piece: Uint8Array) =>
+      (seen.toFunction += Buffer.from(piece).toString('latin1'))
+    const outgoing = shortcutOf(tunnel.outgoing)
+    outgoing.take = piece => piece.length !== 7 && receive(piece) !== ''
+    void (async () => {
+      for await (const piece of tunnel.outgoing) {
+        await nextTurn()
+        receive(piece)
+        outgoing.finishPiece()
+      }
+    })()
+    for (const [at, { length, splitAt, turnCount }] of all.entries()) {
+      const piecesOf = (frame: string) =>
+        [frame.slice(0, splitAt), frame.slice(splitAt)].filter(Boolean)
+      const [reply, request] = ['', '\0\0\0\0'].map(key => binaryFrame(length, at, key))
+      for (const piece of piecesOf(request)) caller.send(piece)
+      for (const piece of piecesOf(reply).map(one => Buffer.from(one, 'latin1')))
+        if (!shortcutOf(frames).offer(piece)) sink.enqueue(piece)
+      wanted.toCaller += reply
+      wanted.toFunction += request
+      await turns(turnCount)
+    }
+    await turns(40)
+    expect(seen.toFunction).toBe(wanted.toFunction)
+    const last = binaryFrame(1, 0, '')
+    expect(shortcutOf(frames).offer(Buffer.from(last, 'latin1'))).toBe(true)
+    sink.close()
+    await running
+    expect(caller.written).toStartWith(`${wanted.toCaller}${last}\x88`)
+  })
+  await fc.assert(property, seeded(100))
 })

@@ -4,6 +4,7 @@ import type { Socket } from 'bun'
 import { assert } from '../../base/errors.ts'
 import { reportFault } from '../../base/faults.ts'
 import { free } from '../relay.ts'
+import { type Shortcut, shortcutOf } from '../shortcut.ts'
 import {
   ChunkedDecoder,
   chunkFrom,
@@ -54,6 +55,8 @@ export class Connection {
   #frames: ReadableStream<Uint8Array> | undefined
   /** The connection is never used again after this. */
   #isUpgraded = false
+  /** To the reader of the function's frames. */
+  #shortcut: Shortcut | undefined
   #isKeepAlive = false
   #hasProgress = false
   /** A request that waits for the end of the turn. */
@@ -100,7 +103,7 @@ export class Connection {
   }
 
   /** Streams a request body; one that is shorter or longer than `length` aborts the exchange. */
-  async #sendStream(body: ReadableStream<Uint8Array>, length: number | undefined): Promise<void> {
+  async #sendStream(body: ReadableStream<Uint8Array>, length?: number, shortcut?: Shortcut) {
     const reader = body.getReader()
     this.#upload = reader
     let sent = 0
@@ -125,6 +128,7 @@ export class Connection {
         // Written only now: appending it to a buffered chunk would have copied the chunk.
         if (isApart) this.#write(lineEnd)
         free(value)
+        shortcut?.finishPiece()
       }
     } catch {
       // The sender of the request disconnected, so the exchange cannot complete.
@@ -242,7 +246,14 @@ export class Connection {
   /** From here on bytes pass unframed in both directions, until the connection closes. */
   #upgrade(head: ParsedResponseHead, bytes: Buffer, end: number): void {
     if (this.#frames === undefined) return this.abort('bad-response')
-    void this.#sendStream(this.#frames, Number.POSITIVE_INFINITY)
+    const shortcut = shortcutOf(this.#frames)
+    shortcut.take = piece => {
+      if (this.#upload === null || this.#unsent !== null) return false
+      if (piece.length >= smallChunkBytesMax) return false
+      this.#write(piece)
+      return true
+    }
+    void this.#sendStream(this.#frames, Number.POSITIVE_INFINITY, shortcut)
     this.#isUpgraded = true
     this.#startResponse({ ...this.#client.inContract(head), framing: 'until-close' }, bytes, end)
   }
@@ -301,6 +312,7 @@ export class Connection {
     this.#decoder = framing === 'chunked' ? new ChunkedDecoder() : null
     this.#isUntilClose = framing === 'until-close'
     this.#response = new ResponseFlow(this, () => this.abort('aborted'))
+    if (this.#isUpgraded) this.#shortcut = shortcutOf(this.#response.stream)
     // Bytes that came with the head are parsed first: if they are invalid, there is no response.
     this.#held = {
       status,
@@ -343,7 +355,7 @@ export class Connection {
   }
 
   #enqueue(piece: Uint8Array): void {
-    if (this.#response === null) return
+    if (this.#response === null || this.#shortcut?.offer(piece)) return
     this.#bodyBytes += piece.length
     const bytesMax = this.#isUpgraded ? 0 : this.#client.limits.bodyBytesMax
     if (bytesMax > 0 && this.#bodyBytes > bytesMax) return this.abort('body-too-large')

@@ -101,12 +101,18 @@ function headOf(bytes: Buffer, sender: Sender): FrameHead | 'malformed' | undefi
 }
 
 /** `key` has its first byte in the lowest bits. Returns the key for the bytes that follow. */
-function unmask(payload: Buffer, key: number): number {
+function unmask(bytes: Buffer, key: number, start = 0): number {
   if (key === 0) return 0
-  for (let at = 0; at < payload.length; at++)
-    payload[at] = (payload[at] ?? 0) ^ (key >>> (8 * (at & 3)))
-  const bits = 8 * (payload.length & 3)
+  for (let at = start; at < bytes.length; at++)
+    bytes[at] = (bytes[at] ?? 0) ^ (key >>> (8 * ((at - start) & 3)))
+  const bits = 8 * ((bytes.length - start) & 3)
   return bits === 0 ? key : (key >>> bits) | (key << (32 - bits))
+}
+
+/** For a short text, this loop costs less than the view that `isUtf8` needs. */
+function isAscii(bytes: Buffer, start: number): boolean {
+  for (let at = start; at < bytes.length; at++) if ((bytes[at] ?? 0) > 0x7f) return false
+  return true
 }
 
 function controlFrame(opcode: number, payload: Buffer): Frame | FrameError {
@@ -185,6 +191,24 @@ export class MessageReader {
   /** Takes ownership of the piece. The payloads of frames may be parts of it. */
   push(piece: Buffer): void {
     this.#unread = this.#unread.length === 0 ? piece : Buffer.concat([this.#unread, piece])
+  }
+
+  /**
+   * Whether the piece is exactly one valid message that may follow now, and so can be passed on in
+   * place of being pushed. A client's frame gets a mask of zeros.
+   */
+  isWholeMessage(piece: Buffer): boolean {
+    if (this.#message !== undefined || this.#unread.length > 0) return false
+    const head = headOf(piece, this.#sender)
+    if (typeof head !== 'object' || !head.isFinal) return false
+    const { opcode, start, length } = head
+    const isData = opcode === opcodes.text || opcode === opcodes.binary
+    if (!isData || start + length !== piece.length) return false
+    if (this.#sender === 'client') {
+      unmask(piece, piece.readInt32LE(start - keyBytes), start)
+      piece.writeInt32LE(0, start - keyBytes)
+    }
+    return opcode === opcodes.binary || isAscii(piece, start) || isUtf8(piece.subarray(start))
   }
 
   /** Reads at most one frame. Undefined when more bytes are needed. */

@@ -9,6 +9,7 @@ import { type ReadAhead, readAheadOf } from '../read-ahead.ts'
 import { free, isExpected } from '../relay.ts'
 import { cancel } from '../server/response.ts'
 import type { Receiver, Transport } from '../server/transport.ts'
+import { type Shortcut, shortcutOf } from '../shortcut.ts'
 import { type BatchedWriter, endOfTurn, writeSoon } from '../write-batch.ts'
 import {
   closeCodes,
@@ -35,6 +36,8 @@ const flushWaitMs = 60_000
 const framesPerTurn = 128
 /** A piece up to this size is passed on at the end of the turn, with those of other connections. */
 const batchedBytesMax = unchargedBytes
+/** A message up to this size is passed on as the piece in which it came, past the streams. */
+const directBytesMax = 2048
 const goingAway = closePayload(closeCodes.goingAway)
 const tryLater = closePayload(closeCodes.overloaded, 'the node has no memory for this connection')
 
@@ -48,6 +51,10 @@ export class Tunnel implements Receiver, Holder, BatchedWriter {
   readonly #fromCaller = new MessageReader('client')
   readonly #fromFunction = new MessageReader('server')
   readonly #claim = new Claim(this)
+  readonly #shortcut: Shortcut
+  /** A whole message in each direction that waits for the end of the turn, ahead of all others. */
+  #directToFunction: Buffer | undefined
+  #directToCaller: Uint8Array | undefined
   /** The size of the last piece. While others are queued, the function has not taken one such. */
   #forwardedBytes = 0
   /** What waits for a slow caller. */
@@ -80,6 +87,7 @@ export class Tunnel implements Receiver, Holder, BatchedWriter {
       },
       new ByteLengthQueuingStrategy({ highWaterMark: windowBytes }),
     )
+    this.#shortcut = shortcutOf(this.outgoing)
   }
 
   /** Relays the function's frames until either side closes. */
@@ -91,6 +99,8 @@ export class Tunnel implements Receiver, Holder, BatchedWriter {
     this.#readAhead.chargeTo(new Claim(this, appId))
     this.#caller = caller
     this.#pinger = setInterval(() => this.#checkCaller(), checkEveryMs).unref()
+    const shortcut = shortcutOf(frames)
+    shortcut.take = piece => this.#takeFromFunction(piece as Buffer)
     try {
       for (let read = await incoming.read(); !read.done; read = await incoming.read()) {
         const { buffer, byteOffset, length } = read.value
@@ -101,10 +111,12 @@ export class Tunnel implements Receiver, Holder, BatchedWriter {
         const drained = caller.drained()
         this.#charge()
         free(read.value)
-        if (drained === undefined || this.#caller === undefined) continue
-        this.#readAhead.setSending(length)
-        await drained
-        this.#readAhead.setSending(0)
+        if (drained !== undefined && this.#caller !== undefined) {
+          this.#readAhead.setSending(length)
+          await drained
+          this.#readAhead.setSending(0)
+        }
+        shortcut.finishPiece()
       }
       this.#close(closePayload(closeCodes.failed, 'the function closed the connection'))
     } catch (error) {
@@ -129,7 +141,9 @@ export class Tunnel implements Receiver, Holder, BatchedWriter {
   data(bytes: Buffer): void {
     this.#idleChecks = 0
     this.#unresponsiveChecks = 0
-    this.#fromCaller.push(bytes)
+    const mayBeDirect = !this.#hasBacklog && bytes.length <= directBytesMax
+    if (mayBeDirect && this.#fromCaller.isWholeMessage(bytes)) this.#directToFunction = bytes
+    else this.#fromCaller.push(bytes)
     if (this.#hasBacklog) return this.#caller?.pause()
     this.#hasBacklog = bytes.length <= batchedBytesMax
     if (this.#hasBacklog) return writeSoon(this)
@@ -154,6 +168,24 @@ export class Tunnel implements Receiver, Holder, BatchedWriter {
 
   closed(): void {
     this.ended()
+  }
+
+  #takeFromFunction(piece: Buffer): boolean {
+    const isFree = this.#directToCaller === undefined && this.#caller?.drained() === undefined
+    if (!isFree || piece.length > directBytesMax) return false
+    if (!this.#fromFunction.isWholeMessage(piece)) return false
+    this.#directToCaller = piece
+    writeSoon(this.#directWriter)
+    return true
+  }
+
+  readonly #directWriter: BatchedWriter = {
+    writePending: () => {
+      const message = this.#directToCaller
+      this.#directToCaller = undefined
+      if (message !== undefined) this.#caller?.write('', message)
+    },
+    writeFailed: cause => this.writeFailed(cause),
   }
 
   readonly #readCaller = (): void => {
@@ -185,6 +217,12 @@ export class Tunnel implements Receiver, Holder, BatchedWriter {
 
   /** Handles the caller's frames for one turn. False when more may be left. */
   #forward(): boolean {
+    const message = this.#directToFunction
+    this.#directToFunction = undefined
+    if (message !== undefined && this.#caller !== undefined) {
+      this.#sendToFunction(message)
+      if (this.#fromCaller.heldBytes === 0) return true
+    }
     const { frames, stop } = this.#readTurn(this.#fromCaller)
     for (const { opcode, payload } of frames) if (opcode === opcodes.ping) void this.#pong(payload)
     this.#toFunction(frames.filter(({ opcode }) => opcode !== opcodes.ping))
@@ -242,16 +280,20 @@ export class Tunnel implements Receiver, Holder, BatchedWriter {
 
   #toCaller(frames: readonly Frame[]): void {
     if (frames.length === 0) return
+    this.#directWriter.writePending()
     const bytes = encodeFrames(frames, 'server')
     this.#caller?.write('', bytes)
     if (this.#caller?.drained() === undefined) free(bytes)
   }
 
   #toFunction(frames: readonly Frame[]): void {
-    if (frames.length === 0) return
-    const bytes = encodeFrames(frames, 'client')
+    if (frames.length > 0) this.#sendToFunction(encodeFrames(frames, 'client'))
+  }
+
+  #sendToFunction(bytes: Buffer): void {
+    if (this.#sink === undefined || this.#shortcut.offer(bytes)) return
     this.#forwardedBytes = bytes.length
-    this.#sink?.enqueue(bytes)
+    this.#sink.enqueue(bytes)
     if (this.#isBackpressured) this.#caller?.pause()
   }
 
