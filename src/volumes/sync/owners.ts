@@ -29,6 +29,10 @@ interface OwnersJob extends MountUsers {
   readonly created: ReadonlySet<string>
 }
 
+interface Access extends Ids {
+  readonly mode: number
+}
+
 export function applyOwners(
   job: OwnersJob,
 ): Pick<AppliedMount, 'uid' | 'permissions' | 'pathsWithMode' | 'readers'> {
@@ -100,7 +104,11 @@ function applyPermissions(
     if (stated.mode !== undefined) result.pathsWithMode.push(path)
     const reader = readerOf(stated)
     if (reader !== undefined) result.readers.push([path, reader])
-    if (!created.has(path) && result.permissions === before?.permissions) continue
+    const isApplied = !created.has(path) && result.permissions === before?.permissions
+    // fnd 0.9.0 let everybody read a key of two users.
+    const isTooOpen =
+      (stats.mode & 0o004) !== 0 && otherReadersOf(job, { ...stated, path }).length > 0
+    if (isApplied && !isTooOpen) continue
     const mode = stated.mode ?? (hadMode.has(path) ? defaultModeOf(content) : undefined)
     setAccess(job, stats, { ...stated, path, mode })
   }
@@ -115,19 +123,43 @@ function readerOf({ mode = 0o644, owner, isDefaultOwner }: Permission): number |
   return (mode & 0o007) === 0 && !isDefaultOwner ? owner?.uid : undefined
 }
 
-function setAccess(job: OwnersJob, { uid, gid }: Ids, wanted: Permission): void {
-  const { tree, state, place, created, root } = job
-  const { path, owner, isDefaultOwner } = wanted
-  // The files of a new mount may have been taken over from a container, and belong to root.
-  const isUnowned = created.has(path) || (uid === root.uid && gid === root.gid)
-  if (owner !== undefined && isDefaultOwner && !isUnowned) return
-  // No private mode would let the users of two services read the same key.
+/** The users that must read this private file through the other mounts, if any differs. */
+function otherReadersOf({ state, place }: OwnersJob, wanted: Permission): number[] {
   const reader = readerOf(wanted)
-  const others = place.liveKeys.filter(key => key !== place.key && reader !== undefined)
-  const isContested = others
+  if (reader === undefined) return []
+  const others = place.liveKeys
+    .filter(key => key !== place.key)
     .flatMap(key => state.mounts.get(key)?.readers ?? [])
-    .some(([file, other]) => file === path && other !== reader)
-  if (owner !== undefined) setOwner(tree.fileOf(path), hostIdsOf(owner, root))
-  if (wanted.mode !== undefined)
-    chmodSync(tree.fileOf(path), wanted.mode | (isContested ? 0o044 : 0))
+    .flatMap(([file, uid]) => (file === wanted.path ? uid : []))
+  return others.some(uid => uid !== reader) ? [...new Set(others)] : []
+}
+
+function setAccess(job: OwnersJob, present: Access, wanted: Permission): void {
+  const { tree, created, root } = job
+  const { path, owner, mode, isDefaultOwner } = wanted
+  // The files of a new mount may have been taken over from a container, and belong to root.
+  const isUnowned = created.has(path) || (present.uid === root.uid && present.gid === root.gid)
+  if (owner !== undefined && isDefaultOwner && !isUnowned) return
+  const others = otherReadersOf(job, wanted).map(uid => root.uid + uid)
+  const own = owner && hostIdsOf(owner, root)
+  const shared =
+    own && mode !== undefined && others.length > 0
+      ? shareAccess(present, { ...own, mode }, others)
+      : undefined
+  if (own !== undefined) setOwner(tree.fileOf(path), shared ?? own)
+  if (mode !== undefined) chmodSync(tree.fileOf(path), shared?.mode ?? mode)
+}
+
+/**
+ * Lets the users in `others` use a private file too. One user owns it, and the second has the same
+ * rights through the group. Only an ACL could name a third, and snapshots do not keep those.
+ */
+function shareAccess(present: Access, wanted: Access, others: readonly number[]): Access {
+  const mode = wanted.mode | ((wanted.mode & 0o700) >> 3)
+  const [other, third] = others
+  if (other !== undefined && third === undefined) return { uid: other, gid: wanted.gid, mode }
+  const isShared = (present.mode & 0o044) === 0o040
+  if (isShared && (present.uid === wanted.uid || present.gid === wanted.gid))
+    return { uid: present.uid, gid: present.gid, mode }
+  return { ...wanted, mode: wanted.mode | 0o044 }
 }

@@ -148,16 +148,27 @@ test('a file stays for as long as an inner mount brings it', () => {
   expect([volume.read(), volume.overridden]).toEqual([{ a: '1', 'conf/x': '1' }, []])
 })
 
-test('a key that the users of two services need is readable for both', () => {
+test('a key of two users stays private, or becomes so in the next deploy', () => {
   using volume = new SyncedVolume()
-  for (const [key, uid] of [
-    ['web', 999],
-    ['front', 1000],
-  ] as const) {
+  const file = join(volume.source, 'key')
+  const start = (key: string, uid: number, isReadOnly = false): void => {
     const permissions = [{ path: '/site/key', mode: 0o600, owner: { uid, gid: uid } }]
-    volume.start({ key: '1' }, { key, permissions })
+    volume.start({ key: '1' }, { key, permissions, isReadOnly, liveKeys: ['web', 'front', 'job'] })
   }
-  expect(statSync(join(volume.source, 'key')).mode & 0o777).toBe(0o644)
+  const expectShared = (owner: number, group: number): void => {
+    const { mode, uid, gid } = statSync(file)
+    expect(mode & 0o777).toBe(0o660)
+    // Only root can give files away.
+    if (process.geteuid?.() === 0) expect([uid, gid]).toEqual([owner, group])
+  }
+  start('web', 999)
+  start('front', 1000)
+  expectShared(999, 1000)
+  chmodSync(file, 0o644)
+  start('web', 999, true)
+  expectShared(1000, 999)
+  start('job', 1001)
+  expect(statSync(file).mode & 0o777).toBe(0o644)
 })
 
 test('after a rollback, files go only to the volume for which they were deployed', () => {
