@@ -50,15 +50,21 @@ export async function detectMode(
 ): Promise<ImageMode> {
   const { state, tryStart } = deps
   const fn = withoutImageVolumes(given)
-  // The image is tried as a function first, so that a working one never gets a service's rights.
-  const asFunction = await tryStart(app, withUsualStartTime(withoutEffects(fn))).catch(
-    keepOperational,
-  )
-  if (!(asFunction instanceof FndError)) return { servesHttp: false }
-  const fallBack = (reason: string, error = asFunction): ImageMode => {
-    if (asFunction.code === 'image-has-volume') throw asFunction
+  const failureAsFunction = (tried: Fn): Promise<FndError | undefined> =>
+    tryStart(app, withUsualStartTime(tried)).then(() => undefined, keepOperational)
+  // With a volume, what a start writes to a database would not match the discarded copy.
+  const mayGoOnline = servicePolicyOf(fn, 'trial').trial !== 'none'
+  // The image is tried as a function first, so that most functions never get a service's rights.
+  const asFunction = await failureAsFunction(withoutNetwork(fn))
+  if (asFunction === undefined) {
+    // The container of this start serves the first call. A rollout or that call reports a failure.
+    if (mayGoOnline) await failureAsFunction(fn)
+    return { servesHttp: false }
+  }
+  const fallBack = (reason: string, error = asFunction, ofFunction = asFunction): ImageMode => {
+    if (ofFunction.code === 'image-has-volume') throw ofFunction
     deps.recordFailedTrial(app, fn, error)
-    return { servesHttp: false, warning: neitherWarning(reasonOf(asFunction), reason) }
+    return { servesHttp: false, warning: neitherWarning(reasonOf(ofFunction), reason) }
   }
   const isNew = state.fn(fn.id) === undefined
   const { memory = fn.memoryMb } = withServiceDefaults(deps, fn, withOwnCommand(input))
@@ -73,8 +79,11 @@ export async function detectMode(
   // Deploys of Fn's images have never depended on a start, for which secrets may be missing yet.
   const mustStart = isNew && fn.image.startsWith(`${ownImageDomain}/`)
   if (asService instanceof FndError) {
+    // The image may be a function that needs the network to start.
+    const online = mayGoOnline ? await failureAsFunction(fn) : asFunction
+    if (online === undefined) return { servesHttp: false }
     if (mustStart) throw asService
-    return fallBack(reasonOf(asService), asService)
+    return fallBack(reasonOf(asService), asService, online)
   }
   if (asService.isPostponed) {
     const mayFallBack = !mustStart && asFunction.code !== 'image-has-volume'
@@ -89,11 +98,10 @@ export async function detectMode(
 }
 
 /**
- * The image may be a service that installs itself into a database at its first start. Its volume is
- * only a copy in this attempt, so it must not reach that database either.
+ * The image may be a service that migrates a database when it starts. This attempt would kill it
+ * halfway, so it must not reach that database.
  */
-function withoutEffects(fn: Fn): Fn {
-  if (servicePolicyOf(fn, 'trial').trial !== 'none') return fn
+function withoutNetwork(fn: Fn): Fn {
   return { ...fn, annotations: { ...fn.annotations, 'fnd.io/network': JSON.stringify('none') } }
 }
 

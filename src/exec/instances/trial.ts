@@ -98,7 +98,8 @@ async function startOnce(
     isProbe,
   })
   if (isProbe) {
-    const isReusable = policyOf(spec, 'trial').trial === 'reusable'
+    // Only the attempt that finds out an image's mode has no network, and no call can use that.
+    const isReusable = policyOf(spec, 'trial').trial === 'reusable' && spec.network !== 'none'
     await (isReusable ? kept.keep(spec, instance) : instance.stop(0))
     return { servesHttp: false }
   }

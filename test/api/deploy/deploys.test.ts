@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, expect, test } from 'bun:test'
+import { FndError } from '../../../src/base/errors.ts'
 import { functionMemoryMbMax } from '../../../src/model/settings/sections/instance.ts'
 import { commandVersion } from '../../../src/store/state/codec.ts'
 import { type Harness, openApi } from '../harness.ts'
@@ -67,6 +68,27 @@ test('concurrent deploys of one function all return the same objects', async () 
   )
   expect(answers.map(({ status }) => status)).toEqual([200, 200, 200, 200, 200])
   expect(new Set(answers.map(({ body }) => body.fn.id + body.trigger.id)).size).toBe(1)
+})
+
+test.each([
+  ['service', ['offline', 'service']],
+  ['online', ['offline', 'service', 'online']],
+  ['offline', ['offline', 'online']],
+])('an image that starts as "%s" is tried as %j', async (working, expected) => {
+  const attempts: string[] = []
+  await using own = await openApi({
+    async tryStart(_, { annotations }) {
+      const asFunction = annotations['fnd.io/network'] === '"none"' ? 'offline' : 'online'
+      attempts.push('fnd.io/commands' in annotations ? 'service' : asFunction)
+      if (attempts.at(-1) !== working) throw new FndError('init-failed')
+      return { servesHttp: working === 'service', status: 200 }
+    },
+  })
+  await own.store.state.propose({ type: 'cluster.version', version: commandVersion })
+  const fn = { name: 'web', image }
+  const { body } = await own.call('POST', '/fnd/v1/trials?app=a&detect=true', fn)
+  expect([body.is_app, body.warning]).toEqual([working === 'service', undefined])
+  expect(attempts).toEqual(expected)
 })
 
 test('an image with more memory than a function may have is tried as a service', async () => {

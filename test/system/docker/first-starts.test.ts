@@ -56,6 +56,18 @@ functions:
   for (const app of ['named', 'detected', 'project']) await expectInstalled(work, app)
 }, 240_000)
 
+test('an image without a volume reaches its database only as a service', async () => {
+  using work = new Workspace(fnd)
+  const start = `#!/bin/sh
+wget -qO- ${database.url}mode-\${FN_LISTENER:+function}
+exec httpd -f -p $PORT`
+  await makeServiceImage(daemon.docker, 'httpd', 'migrates:1', ['CMD ["/start"]'], {
+    '/start': start,
+  })
+  await work.ok('deploy --image migrates:1 --pull never --app migrates --name web')
+  expect(new Set(installs.filter(one => one.startsWith('mode-')))).toEqual(new Set(['mode-']))
+}, 240_000)
+
 test('a retry finds what a failed first start has written', async () => {
   using work = new Workspace(fnd)
   const deploy = deployOf('retried', 'exposed:1')

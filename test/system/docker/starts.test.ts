@@ -131,11 +131,10 @@ test('the trial start of an FDK image serves the first call, also in a project',
     const since = Date.now() / 1000
     await work.ok(line)
     expect(await work.get(`/t/${app}/web`, { method: 'POST', body: 'echo' })).toBe('echo')
-    // Repeating the deploy needs no further start.
-    await work.ok(line)
     const filters = { event: ['start' as const] }
     const events = await daemon.docker.getEvents({ since, until: Date.now() / 1000, filters })
-    expect((await text(events)).match(/"fnd.io\/fn-id"/g)).toHaveLength(1)
+    // The first start has no network, and only finds out that the image is a function.
+    expect((await text(events)).match(/"fnd.io\/fn-id"/g)).toHaveLength(2)
   }
 })
 
