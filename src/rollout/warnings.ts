@@ -16,7 +16,7 @@ export function failedWarning(route: FnRoute): Warning {
     code: 'rollout-failed',
     message: `${path} keeps its earlier code and config, because its last change or restart failed: ${route.rollout?.failure?.reason}`,
     hint: route.rollout?.failure?.isSkipped
-      ? 'read the logs of that member; then correct or undo the change for the whole group'
+      ? 'read the logs of that member, and repair it or the change; then deploy the whole group again'
       : `read fnd logs ${shellWord(path)}; then correct or undo the change, or try again: fnd restart ${shellWord(path)}`,
     expected: true,
   }

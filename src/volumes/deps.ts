@@ -76,6 +76,8 @@ export interface VolumeGroups {
   apartFrom(name: string): string[]
   /** Resolves when no other member is restarting, or at once if `only` names no member. */
   waitForOthers(name: string, only?: readonly string[]): Promise<void>
+  /** Rejects with `FndError` if stopping these users would cost their group its quorum. */
+  checkMayRelease(name: string, only?: readonly string[]): Promise<void>
   /** On the leader: takes the next step for a member whose home is connected. */
   lead(volume: Volume): Promise<void>
   moveAllOff(node: number): Promise<void>

@@ -242,6 +242,7 @@ export class Home {
     // The first snapshot does most of the copying, while the app still serves.
     await this.#snapshot(routine).catch(onFailure)
     await this.#deps.groups?.waitForOthers(this.first.name, only)
+    if (work === 'release') await this.#deps.groups?.checkMayRelease(this.first.name, only)
     await this.#switching.close(closeReasons[work], only)
     await this.#snapshot(work === 'release' ? 'rollout' : 'copy').catch(onFailure)
     if (!this.mayWrite) throw new FndError('volume-busy')

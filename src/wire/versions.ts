@@ -137,7 +137,7 @@ const rolloutSchema = () =>
           reason: t.String(),
           output: t.String({ description: 'Empty once the node that failed has restarted.' }),
           is_skipped: t.Optional(
-            t.Boolean({ description: 'The change has failed on another member of its group.' }),
+            t.Boolean({ description: 'Another member of its group has failed on it, or is down.' }),
           ),
         }),
       ),

@@ -10,6 +10,6 @@ test('a skipped member of a replica group is not told to try the change on its o
   expect(hintFor({ reason: 'exit code 1' })).toEndWith('try again: fnd restart shop/db2')
   const reason = 'db1 of its replica group did not become ready'
   expect(hintFor({ reason, isSkipped: true })).toBe(
-    'read the logs of that member; then correct or undo the change for the whole group',
+    'read the logs of that member, and repair it or the change; then deploy the whole group again',
   )
 })

@@ -288,6 +288,11 @@ function throwIfFailed(all: readonly FailedRollout[]): void {
   const rollbackHint = rollbackHints(all)
     .map(text => `; ${text}`)
     .join('')
-  const hint = `the change is stored: correct or undo it, or try it again with: fnd restart ${shellWord(path)}${rollbackHint}${healthHint}${rootHint}${secretHint}${exitHint}`
+  // Members that are skipped without a failure were held back by one that is down.
+  const remedy =
+    failed.length === 0
+      ? `bring that member up and repeat the command, or restart the whole app with: fnd stop ${shellWord(first.app)}, the command, and fnd start ${shellWord(first.app)}`
+      : `correct or undo it, or try it again with: fnd restart ${shellWord(path)}`
+  const hint = `the change is stored: ${remedy}${rollbackHint}${healthHint}${rootHint}${secretHint}${exitHint}`
   throw new CliError('failed', lines.join('\n'), { hint, failedFn: path })
 }

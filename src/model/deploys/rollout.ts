@@ -27,7 +27,7 @@ export interface RolloutFailure {
   readonly node: number
   /** The reason leaves out the function's output, which may contain secrets. */
   readonly reason: string
-  /** The change was not tried, because it has failed on another member of the replica group. */
+  /** The change was not tried, because another member of the group failed on it or is down. */
   readonly isSkipped?: boolean | undefined
 }
 

@@ -1,7 +1,7 @@
 /** Decides which member of a replica group may stop next. Pure. */
 
 import type { WireService } from '../../wire/services.ts'
-import { rolloutMsMax } from '../decide.ts'
+import { homeWaitMs, rolloutMsMax } from '../decide.ts'
 
 /**
  * - `new`: the member is ready, but has not stayed up for `provenAfterMs` yet.
@@ -55,12 +55,20 @@ function mayBeRunning(member: Member): boolean {
   return isRunning(member) || member.condition === 'unknown'
 }
 
+/** A member already votes in its first seconds, and still does while its volume is busy. */
+function isServing({ condition, hasProcess }: Member): boolean {
+  return condition === 'up' || condition === 'new' || (condition === 'unknown' && hasProcess)
+}
+
 function isReturning({ condition }: Member): boolean {
   return condition === 'starting' || condition === 'new' || condition === 'unknown'
 }
 
-/** `switch` ends the rollout without a start, so that the member's next start has the change. */
-export type Clearance = 'go' | 'wait' | 'switch'
+/**
+ * `switch` ends the rollout without a start, so that the member's next start has the change.
+ * `refuse` fails the waiting rollouts of the group, for the reason that `quorumRiskOf` gives.
+ */
+export type Clearance = 'go' | 'wait' | 'switch' | 'refuse'
 
 /**
  * `members` includes `own`. `quietMs` is the time since the group's rollouts last took a step.
@@ -99,7 +107,23 @@ export function clearanceOf(
     .sort((a, b) => rankOf(a) - rankOf(b))
   const lacksPrimary = own.isPrimary === false && !members.some(one => one.isPrimary)
   if (next !== own || (later && lacksPrimary && quietMs < primaryWaitMs)) return 'wait'
-  return condition === 'crashing' ? 'switch' : 'go'
+  if (condition === 'crashing') return 'switch'
+  if (quorumRiskOf(own, members) === undefined) return 'go'
+  // The missing member has the change by now, or its node may only be restarting.
+  return quietMs < homeWaitMs ? 'wait' : 'refuse'
+}
+
+/**
+ * Why `own` must not stop, if the members that are up have a majority only with it. A group that
+ * has already lost its majority may need the restart, and a complete one cannot do better.
+ */
+export function quorumRiskOf(own: Member, members: readonly Member[]): string | undefined {
+  if (!mayBeRunning(own) || own.condition === 'crashing') return undefined
+  const missing = members.filter(one => one !== own && !isServing(one)).map(({ path }) => path)
+  const majority = Math.floor(members.length / 2) + 1
+  if (missing.length === 0 || members.length - missing.length !== majority) return undefined
+  const verb = missing.length === 1 ? 'is' : 'are'
+  return `${missing.join(', ')} ${verb} not up, and a restart would cost the replica group its quorum`
 }
 
 function rankOf({ isPrimary, condition }: Member): number {
@@ -139,9 +163,6 @@ export function irreplaceableOn(members: readonly Member[], volume: string): Mem
 
 /** The other members that are not up, if the one on this volume is. The quorum may depend on it. */
 export function missingBeside(members: readonly Member[], volume: string): Member[] {
-  // A member already votes in its first seconds, and still does while its volume is busy.
-  const isServing = ({ condition, hasProcess }: Member): boolean =>
-    condition === 'up' || condition === 'new' || (condition === 'unknown' && hasProcess)
   if (!members.some(one => one.volume === volume && isServing(one))) return []
   return members.filter(one => one.volume !== volume && one.condition !== 'up')
 }

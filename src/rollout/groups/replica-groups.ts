@@ -1,5 +1,6 @@
 /** Finds out how the members of replica groups are doing, for everything that would stop one. */
 
+import { FndError } from '../../base/errors.ts'
 import { Serial } from '../../base/serial.ts'
 import { pollUntil } from '../../base/time/wait.ts'
 import type { ClusterParts } from '../../cluster/parts.ts'
@@ -16,6 +17,7 @@ import {
   conditionOf,
   isRunning,
   type Member,
+  quorumRiskOf,
   withPrimaryLast,
 } from './decide.ts'
 
@@ -86,6 +88,17 @@ export class ReplicaGroups {
       return awaitedByPause(await this.read(users), volume).length === 0
     }
     await pollUntil(clock, isOver, { pollMs, timeoutMs: rolloutMsMax })
+  }
+
+  /** Rejects with `FndError` if the release command of one of `users` would cost a quorum. */
+  async checkMayRelease(users: readonly FnRoute[]): Promise<void> {
+    const members = await this.read(users)
+    for (const own of members.filter(({ fnId }) => users.some(({ fn }) => fn.id === fnId))) {
+      const risk = quorumRiskOf(own, members)
+      if (risk === undefined) continue
+      const detail = `the release command cannot stop ${own.path}, because ${risk}; bring the group up first`
+      throw new FndError('volume-refused', { detail })
+    }
   }
 
   /** The members, as `app/name`, that must be up before the node's own members may stop. */

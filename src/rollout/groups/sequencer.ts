@@ -2,11 +2,11 @@
 
 import { ignoreOperational } from '../../base/errors.ts'
 import { contain } from '../../base/faults.ts'
-import { hasBegun, type Rollout } from '../../model/deploys/rollout.ts'
+import { hasBegun, type Rollout, type RolloutFailure } from '../../model/deploys/rollout.ts'
 import type { RolloutDecision } from '../../store/state/kinds/versions/rollouts.ts'
 import type { FnRoute } from '../../store/state/state.ts'
 import type { StandbyReport } from '../standbys.ts'
-import { clearanceOf, isRunning, type Member, provenAfterMs } from './decide.ts'
+import { clearanceOf, isRunning, type Member, provenAfterMs, quorumRiskOf } from './decide.ts'
 import { groupKeyOf, type ReplicaGroups } from './replica-groups.ts'
 
 export interface MemberRollout {
@@ -96,7 +96,8 @@ export class GroupSequencer {
       return decision ? { one, decision } : []
     })
     const failed = steps.find(({ decision }) => decision.type === 'rollout.fail')
-    if (failed !== undefined) await skipWaiting(rollouts, failed.one)
+    if (failed?.decision.type === 'rollout.fail')
+      await skipWaiting(rollouts, failed.one, failed.decision.failure)
     for (const { one, decision } of failed ? [failed] : steps) {
       await one.propose(decision)
       progress.steppedMs = this.#nowMs()
@@ -111,16 +112,21 @@ export class GroupSequencer {
     const subject = { fnId: one.route.fn.id, id: one.rollout.id }
     const own = members.find(({ fnId }) => fnId === subject.fnId)
     const quietMs = this.#nowMs() - steppedMs
-    const clearance = own ? clearanceOf(own, members, quietMs, haveRun.has(own.fnId)) : 'wait'
+    if (own === undefined) return void one.restartClock()
+    const clearance = clearanceOf(own, members, quietMs, haveRun.has(own.fnId))
     if (clearance === 'wait') return void one.restartClock()
     if (clearance === 'switch') return { type: 'rollout.finish', ...subject }
+    if (clearance === 'refuse') {
+      const failure = { node: 0, reason: quorumRiskOf(own, members) ?? '', isSkipped: true }
+      return { type: 'rollout.fail', ...subject, failure }
+    }
     const trial = trials.get(trialKeyOf(one))
     if (trial === undefined || one.decision?.type === 'rollout.fail') return one.decision
     if (trial.hasExited) {
       const failure = { node: trial.node, reason: 'it exited right after it had become ready' }
       return { type: 'rollout.fail', ...subject, failure }
     }
-    const isProven = own?.condition === 'up' || this.#nowMs() - trial.sinceMs >= provenAfterMs
+    const isProven = own.condition === 'up' || this.#nowMs() - trial.sinceMs >= provenAfterMs
     return isProven || one.decision?.type !== 'rollout.finish' ? one.decision : undefined
   }
 }
@@ -139,9 +145,13 @@ function watchTrial({ trials }: Progress, one: MemberRollout, nowMs: number): vo
 }
 
 /** The waiting rollouts end before the failed one, so that no new leader can go on with them. */
-async function skipWaiting(all: readonly MemberRollout[], failed: MemberRollout): Promise<void> {
+async function skipWaiting(
+  all: readonly MemberRollout[],
+  failed: MemberRollout,
+  cause: RolloutFailure,
+): Promise<void> {
   const reason = `${failed.route.fn.name} of its replica group did not become ready`
-  const failure = { node: 0, reason, isSkipped: true }
+  const failure = cause.isSkipped ? cause : { node: 0, reason, isSkipped: true }
   for (const one of all) {
     if (one === failed || hasBegun(one.rollout)) continue
     await one.propose({ type: 'rollout.fail', fnId: one.route.fn.id, id: one.rollout.id, failure })

@@ -51,10 +51,15 @@ export class GroupPlacement implements VolumeGroups {
   }
 
   waitForOthers(name: string, only?: readonly string[]): Promise<void> {
-    const stopping = this.#users.members
-      .of(name)
-      .filter(({ fn }) => only?.includes(fn.name) ?? true)
-    return this.#deps.groups.waitForOthers(name, stopping)
+    return this.#deps.groups.waitForOthers(name, this.#usersOf(name, only))
+  }
+
+  checkMayRelease(name: string, only?: readonly string[]): Promise<void> {
+    return this.#deps.groups.checkMayRelease(this.#usersOf(name, only))
+  }
+
+  #usersOf(name: string, only: readonly string[] | undefined): FnRoute[] {
+    return this.#users.members.of(name).filter(({ fn }) => only?.includes(fn.name) ?? true)
   }
 
   /** The nodes that could have the volume, the best first. The current home may be among them. */

@@ -29,7 +29,7 @@ test('every kind of change takes one member at a time, and stops at one that fai
   expect(user.takeEvents().join()).not.toContain('db1')
 }, 400_000)
 
-test('a member that is down is a warning, and a deploy repairs a group that is down', async () => {
+test('a member that is down holds back only its group, and a deploy repairs it', async () => {
   await using fnd = await Fnd.start()
   using user = new GroupProject(fnd)
   user.describe({ mode: 'broken', needsPeer: true })
@@ -47,9 +47,11 @@ test('a member that is down is a warning, and a deploy repairs a group that is d
   expect(await user.get('/t/shop/web/')).toBe('two')
   expect(user.takeEvents()).toEqual([])
   user.describe({ mode: 'newer' })
-  for (const line of ['deploy --prune', 'restart shop']) {
-    expect(await user.says(line)).toContain('warning: shop/db3 is down')
-    expect(user.takeEvents()).toEqual(oneByOne('db2', 'db1'))
-  }
+  expect(await user.fails('deploy --prune')).toMatch(/shop\/db3 is not up.*fnd stop shop/s)
+  expect(user.takeEvents()).toEqual([])
   await user.fails('restart shop/db3')
+  user.failing.clear()
+  user.describe({ mode: 'repaired' })
+  await user.ok('deploy')
+  expect(user.takeEvents()).toEqual(['start db3', ...oneByOne('db2', 'db1')])
 }, 400_000)

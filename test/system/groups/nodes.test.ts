@@ -53,7 +53,7 @@ test('volumes spread, a drain stops a member, and the next drain waits for it', 
   expect((await user.warning('replicas-share-node'))?.message).toContain(third)
 }, 400_000)
 
-test('a lost member fails no deploy, uses no snapshot, and can be replaced', async () => {
+test('a lost member holds back only its group, uses no snapshot, and can be replaced', async () => {
   await using cluster = await LocalCluster.start(3, env)
   using user = new GroupProject(cluster.node(0))
   const settings = { volume_failover: true }
@@ -64,13 +64,16 @@ test('a lost member fails no deploy, uses no snapshot, and can be replaced', asy
   for (const name of all) await user.ok(`exec shop/${name} -- touch data/old`)
   await user.ok(`volumes snapshot shop/${third}`)
   await cluster.node(2).stop('SIGKILL')
-  const failoverDue = Bun.sleep(30_000)
   await user.untilState('down', third)
   user.takeEvents()
-  user.describe({ settings, mode: 'newer', word: 'two' })
+  user.describe({ settings, word: 'two' })
   expect(await user.says('deploy')).toContain(`warning: shop/${third} is down`)
-  await failoverDue
-  expect(user.takeEvents()).toEqual(oneByOne(second, first))
+  // This waits for a minute, in which a failover would be due.
+  user.describe({ settings, mode: 'newer', word: 'two' })
+  expect(await user.fails('deploy')).toContain(
+    `shop/${second} was left as it is, because shop/${third} is not up`,
+  )
+  expect(user.takeEvents()).toEqual([])
 
   const replace = `volumes replace shop/${third}`
   expect(await user.fails('volumes move-all 3 1 --force --yes')).toContain(`fnd ${replace}`)
@@ -79,6 +82,9 @@ test('a lost member fails no deploy, uses no snapshot, and can be replaced', asy
   await user.ok(`${replace} --yes`)
   await user.untilState('up', third)
   expect(await user.ok(`exec shop/${third} -- ls data`)).toBe('')
+  user.takeEvents()
+  await user.ok('deploy')
+  expect(user.takeEvents()).toEqual(oneByOne(...[second, third].sort(), first))
   await cluster.node(2).start()
   await untilSpread(user)
   expect(await user.ok(`exec shop/${third} -- ls data`)).toBe('')
