@@ -28,6 +28,7 @@ import { type Purpose, policyOf } from '../exec/policy.ts'
 import { ProcessDriver } from '../exec/process/driver.ts'
 import { FunctionProbe } from '../exec/process/probe.ts'
 import { Runner } from '../exec/runner.ts'
+import type { DescriptorStore } from '../exec/service/crash-files.ts'
 import { credentialsOf, envWithSecrets } from '../exec/specs/secrets.ts'
 import { siteOf } from '../exec/specs/site.ts'
 import { bundleHashOf, Specs } from '../exec/specs/specs.ts'
@@ -78,6 +79,7 @@ export interface ExecNodeDeps {
   readonly redis: Pick<RedisNode, 'connect'>
   readonly ports: Pick<LazyPorts, 'connect' | 'finishRequests'>
   readonly volumes: LazyVolumes
+  readonly descriptors: DescriptorStore | undefined
   /** This function and the next two are not called before the node has been built. */
   readonly networks: () => Pick<AppNetworks, 'connect' | 'planNames' | 'hostAccess'>
   readonly balancer: () => Balancer
@@ -114,6 +116,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
   opening.use(output.store)
   const syslog = opening.use(new SyslogSender({ logger: log }))
   const probe = new FunctionProbe(dataDir)
+  const savedDatabases = opening.use(await openSavedDatabases(deps))
   const driver = opening.use(
     await ProcessDriver.open({
       dataDir,
@@ -142,7 +145,7 @@ export async function openExec(deps: ExecNodeDeps): Promise<ExecNode> {
         log.warn({ detail }, 'spare runtimes cannot start; cold starts will take longer'),
     }),
   )
-  opening.use(openSavedDatabases(deps, driver.records))
+  savedDatabases.connect(driver.records)
   const specs = new Specs(cluster, config.docker.pauseAfterMs)
   const resumeLog: ResumeLog = async (label, instanceId, kept) => {
     const { fnId, process } = label

@@ -10,6 +10,7 @@
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/config.ts'
 import { extraStopMsOf } from '../exec/instances/stops.ts'
+import type { DescriptorStore } from '../exec/service/crash-files.ts'
 import type { ReadyCheck } from '../model/warnings/health.ts'
 import { usePrivateUmask } from '../store/disk/modes.ts'
 import type { Store } from '../store/replica.ts'
@@ -42,11 +43,12 @@ export async function startNode(
   log: Logger,
   listen?: Listen,
   beforeAnnouncing?: () => void,
+  descriptors?: DescriptorStore,
 ): Promise<FndNode> {
   usePrivateUmask()
   await using opening = new AsyncDisposableStack()
   const foundation = await openFoundation(opening, config, log)
-  const drivers = await openDrivers(opening, foundation, () => placement)
+  const drivers = await openDrivers(opening, foundation, () => placement, descriptors)
   // A start that fails must not stop the containers that the next attempt can adopt.
   using ifFailed = new DisposableStack()
   ifFailed.defer(() => drivers.exec.docker.driver.leaveRunning())

@@ -6,6 +6,7 @@ import type { Config } from '../config/config.ts'
 import { readyStatusText, type ServiceConfig } from '../config/service.ts'
 import { handOffTimeoutMs } from '../lb/drain.ts'
 import type { ReadyCheck } from '../model/warnings/health.ts'
+import { FileStore } from './file-store.ts'
 import { type Notify, openNotify } from './notify.ts'
 import { SocketStore } from './socket-store.ts'
 
@@ -28,6 +29,7 @@ interface WatchedNode {
 
 export class Systemd {
   readonly sockets: SocketStore
+  readonly files: FileStore
   readonly #send: Notify
   readonly #tickMs: number
   readonly #drainMs: number
@@ -40,6 +42,7 @@ export class Systemd {
     this.#drainMs = handOffTimeoutMs + config.limits.drainMs
     this.sockets = new SocketStore(this.#notify, service.inherited)
     this.sockets.dropUnused(config)
+    this.files = new FileStore(this.#notify, service.inherited)
     const isJoining = config.cluster.join.length > 0
     this.#notify(`STATUS=starting${isJoining ? ', or waiting to join; see the log' : ''}`)
   }

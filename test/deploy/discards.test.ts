@@ -2,7 +2,7 @@
 import { expect, test } from 'bun:test'
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { sharedFnd } from '../e2e/fnd.ts'
+import { Fnd, sharedFnd } from '../e2e/fnd.ts'
 import { until } from '../until.ts'
 import { runOnTerminal } from './terminal.ts'
 import { Workspace } from './workspace.ts'
@@ -99,6 +99,26 @@ test('a database that goes with --yes or in a crash is saved, and fnd says where
   await until(() => isSaved(second))
   await until(async () => (await user.ok('logs saved/web')).includes(`seven days in ${root}/`))
   expect((await user.run('status')).stdout).toContain(root)
+}, 120_000)
+
+test('a database is saved after a crash of fnd, and only once', async () => {
+  await using own = new Fnd()
+  await own.start()
+  using user = new Workspace(own, project)
+  await user.ok('deploy web --app crashed')
+  const content = await user.get('/t/crashed/web/')
+  await until(async () => (await user.ok('logs crashed/web')).includes('shop.sqlite3'))
+  await own.stop('SIGKILL')
+  await own.start()
+  const root = join(own.dataDir, 'discarded/crashed/web')
+  const copies = () => [...new Bun.Glob('*Z/shop.sqlite3').scanSync(root)]
+  expect(copies().map(path => readFileSync(join(root, path), 'utf8'))).toEqual([content])
+  expect((await user.run('status')).stdout).toContain(root)
+  await user.get('/t/crashed/web/')
+  await until(async () => (await user.run('status')).stdout.includes('writes the database'))
+  await own.stop()
+  await own.start()
+  expect(copies()).toHaveLength(2)
 }, 120_000)
 
 test('scaling down names only the database of the type that shrinks', async () => {

@@ -2,6 +2,7 @@
  * End-to-end helpers: run the compiled fnd, deploy through its API, inspect its processes, and send
  * raw HTTP.
  */
+
 import { beforeAll } from 'bun:test'
 import { createHash } from 'node:crypto'
 import {
@@ -19,6 +20,7 @@ import { join } from 'node:path'
 import type { BundleContent, FunctionContent } from '../../src/bundler/bundle.ts'
 import { packBundle } from '../../src/bundler/pack.ts'
 import { allPids, killAll, pidsWithEnv } from '../../src/exec/process/proc.ts'
+import { CrashFiles } from '../../src/exec/service/crash-files.ts'
 import { checkedFetch, type Release } from '../api/responses.ts'
 import { Launcher } from '../launcher.ts'
 import { isAlive } from '../processes.ts'
@@ -226,6 +228,10 @@ export class Fnd extends Launcher implements AsyncDisposable {
       return processesOf(this.dataDir).length === 0
     }, `the processes of ${this.dataDir} have ended`)
     await removeCgroupsOf(this.dataDir)
+    // The kill leaves a mount for each process that had a database outside its volumes.
+    await new CrashFiles({ dataDir: this.dataDir, onError: () => undefined }).recover(
+      async () => {},
+    )
     const faults = this.expectsFaults ? [] : this.#loggedFaults()
     rmSync(this.dir, { recursive: true, force: true })
     if (faults.length > 0) throw new Error(`fnd met a bug:\n${faults.join('\n')}`)

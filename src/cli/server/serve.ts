@@ -7,6 +7,7 @@ import { type Config, type ConfigFlags, readConfig } from '../../config/config.t
 import { readService, type ServiceConfig } from '../../config/service.ts'
 import { containerSettingsOf, isUpgradeAnnounced } from '../../config/upgrade.ts'
 import { defaultOf } from '../../config/variables.ts'
+import type { DescriptorStore } from '../../exec/service/crash-files.ts'
 import type { Listen } from '../../node/listener.ts'
 import type { FndNode } from '../../node/node.ts'
 import type { Systemd } from '../../systemd/systemd.ts'
@@ -129,6 +130,7 @@ async function serve(host: Host, flags: ConfigFlags): Promise<void> {
     )
   const opening = openNode(read.config, {
     listen: systemd?.sockets.listen,
+    descriptors: systemd?.files,
     // A script may stop it as soon as it logs its URL. Until then, a signal must end a long join.
     beforeAnnouncing: () => stopOnSignals({ stop }, logSignal),
   })
@@ -173,6 +175,7 @@ export async function openNode(
     readonly portHint?: string
     readonly listen?: Listen | undefined
     readonly beforeAnnouncing?: () => void
+    readonly descriptors?: DescriptorStore | undefined
   },
 ): Promise<{ node: FndNode; logger: Logger }> {
   const [{ makeLogger }, { startNode }] = await Promise.all([
@@ -182,7 +185,8 @@ export async function openNode(
   const logger = await makeLogger(config.log)
   handleUncaughtErrors(logger)
   try {
-    const node = await startNode(config, logger, options.listen, options.beforeAnnouncing)
+    const { listen, beforeAnnouncing, descriptors } = options
+    const node = await startNode(config, logger, listen, beforeAnnouncing, descriptors)
     resumeJit()
     return { node, logger }
   } catch (error) {

@@ -7,6 +7,7 @@ import { isWithin } from '../../model/volumes/volume-settings.ts'
 import type { FnSpec, OutputSink, StartSpec } from '../driver.ts'
 import { DirectoryWatches } from '../files/directory-watches.ts'
 import { failureGraceMsOf } from '../instances/stops.ts'
+import type { CrashFiles } from './crash-files.ts'
 import type { StartHistory } from './endpoint.ts'
 import type { LeftFiles, SaveLeftFiles } from './left-files.ts'
 import type { CommandOptions } from './running.ts'
@@ -29,6 +30,8 @@ const memoriesMax = 10_000
 export class ServiceRecords implements Disposable {
   /** The node sets this before the first start. */
   saveLeftFiles: SaveLeftFiles = async () => undefined
+  /** The node sets this too. See `CrashFiles`. */
+  keepThroughCrash: CrashFiles['keep'] | undefined
   /** The Docker driver sets this: the files of a function's stopped, kept containers. */
   keptFilesOf: (fnId: string) => readonly LeftFiles[] = () => []
   readonly #output: OutputSink

@@ -27,6 +27,8 @@ export interface ServiceProcessOptions {
   readonly beforeRemoval?:
     | ((dirs: readonly WritableDir[], cwd: string | undefined) => Promise<string | undefined>)
     | undefined
+  /** Gets the files once they have a database. The result is disposed of after `beforeRemoval`. */
+  readonly onDatabase?: (dirs: readonly WritableDir[]) => Disposable | undefined
   /** Undefined if there is no need to look for data. Returns a warning for the first find. */
   readonly onData: ((path: string) => string | undefined) | undefined
 }
@@ -54,6 +56,7 @@ export class ServiceProcess<
   #restsUntilMs: number | undefined
   readonly #excerpt = new OutputExcerpt()
   #isOverDisk = false
+  #keptFiles: Disposable | undefined
   /** The result of the last scan, if fnd enforces the limit. */
   #polledUse: DiskUse | undefined
   /** Writes through a memory map cause no event, and can fill the holes of sparse files. */
@@ -79,6 +82,7 @@ export class ServiceProcess<
         const line = await options.beforeRemoval?.(this.#watchedDirs, options.cwd)
         if (line !== undefined) this.log(line)
       }
+      this.#keptFiles?.[Symbol.dispose]()
       // A scan that is under way still uses the workspace's descriptor.
       void Promise.all([this.#scanning, this.#readers]).then(() => {
         workspace.remove()
@@ -201,7 +205,7 @@ export class ServiceProcess<
   }
 
   async #scan(): Promise<void> {
-    const { diskMb, isDiskPolled, onData } = this.#options
+    const { diskMb, isDiskPolled, onData, onDatabase, beforeRemoval } = this.#options
     const { bytes, holeBytes, largest, dataFile, database } = await this.#tree.scan(async () => {
       const dirs: string[] = []
       const written = await this.#search(path => {
@@ -211,6 +215,8 @@ export class ServiceProcess<
     })
     this.#mayOutgrowUnseen = bytes + holeBytes > diskMb * 2 ** 20
     this.database = database
+    if (database !== undefined && beforeRemoval !== undefined && !this.sandboxed.child.hasExited)
+      this.#keptFiles ??= onDatabase?.(this.#watchedDirs)
     const warning = dataFile === undefined ? undefined : onData?.(dataFile)
     if (warning !== undefined) this.note(warning)
     if (!isDiskPolled) return

@@ -39,7 +39,7 @@ import type { Copier } from './copies.ts'
 import { noteMovedPorts } from './moved-ports.ts'
 import type { ServiceRecords } from './records.ts'
 import type { CommandOptions } from './running.ts'
-import { ServiceProcess } from './service-process.ts'
+import { ServiceProcess, type ServiceProcessOptions } from './service-process.ts'
 import { ownCacheName, sandboxCacheDir, TranspilerCaches } from './transpiler-caches.ts'
 import {
   type Workspace,
@@ -246,10 +246,16 @@ export class Services {
     try {
       spec.onSpawn?.(sandboxed)
       const own = { cwd, isDiskPolled: !this.#isNamespaced || !workspace.isOverlay, hasLastScan }
-      return this.#deps.records.follow(
+      const { records } = this.#deps
+      const onDatabase: ServiceProcessOptions['onDatabase'] = dirs => {
+        const fd = workspace.scratchFd?.()
+        const scratch = fd === undefined ? undefined : { pid: sandboxed.child.pid, fd }
+        return records.keepThroughCrash?.({ ...spec, dirs, cwd }, scratch)
+      }
+      return records.follow(
         spec,
         options,
-        common => new ServiceProcess(sandboxed, workspace, { ...common, ...own }),
+        common => new ServiceProcess(sandboxed, workspace, { ...common, ...own, onDatabase }),
       )
     } catch (cause) {
       await sandboxed.stop(0)

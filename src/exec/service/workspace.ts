@@ -31,6 +31,8 @@ export interface Workspace {
   open(pid: number): readonly WritableDir[]
   /** fnd's path of `tmp`, from `open` until `remove`. */
   tmpOnHost(): string | undefined
+  /** The descriptor of a sandbox's tmpfs, for the same time. */
+  scratchFd?(): number | undefined
   remove(): void
 }
 
@@ -127,6 +129,7 @@ function inSandbox(
       ]
     },
     tmpOnHost: () => (fd === undefined ? undefined : `/proc/self/fd/${fd}/tmp`),
+    scratchFd: () => fd,
     remove() {
       if (fd !== undefined) closeSync(fd)
       fd = undefined

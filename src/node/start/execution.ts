@@ -1,5 +1,6 @@
 /** The phases of a start that build what runs calls, and what chooses their node. */
 
+import type { DescriptorStore } from '../../exec/service/crash-files.ts'
 import { NodeCatchUp } from '../../gateway/node-catch-up.ts'
 import type { AppNetworks } from '../../network/app-networks.ts'
 import { LazyPorts } from '../../ports/lazy-ports.ts'
@@ -33,6 +34,7 @@ export async function openDrivers(
   opening: AsyncDisposableStack,
   node: Foundation,
   placement: () => Placement,
+  descriptors: DescriptorStore | undefined,
 ): Promise<Drivers> {
   const { config, log, cluster, ids, metrics, redis, monitoring } = node
   const { callObservers, exceptions } = monitoring
@@ -53,6 +55,7 @@ export async function openDrivers(
       redis,
       ports,
       volumes,
+      descriptors,
       networks: () => placement().networks,
       balancer: () => placement().balancing.balancer,
       lifecycle: () => placement().lifecycle,

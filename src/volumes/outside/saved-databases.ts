@@ -60,12 +60,21 @@ export class SavedDatabases implements Disposable {
   }
 
   /** See `SaveLeftFiles`. */
-  async save(files: LeftFiles): Promise<string | undefined> {
-    const { log, volumePathsOf } = this.#deps
-    const { appName: app, fnName: fn, fnId } = files
+  save(files: LeftFiles): Promise<string | undefined> {
+    return this.#save(files, this.#deps.volumePathsOf(files.fnId))
+  }
+
+  /** A crash of fnd may have kept a new volume from adopting the files, so its paths count too. */
+  saveAfterCrash(files: LeftFiles): Promise<string | undefined> {
+    return this.#save(files, [])
+  }
+
+  async #save(files: LeftFiles, volumePaths: readonly string[]): Promise<string | undefined> {
+    const { log } = this.#deps
+    const { appName: app, fnName: fn } = files
     try {
       const { database } = await findWritten(files.dirs, files.cwd)
-      if (database === undefined || pathsOutside([database], volumePathsOf(fnId)).length === 0)
+      if (database === undefined || pathsOutside([database], volumePaths).length === 0)
         return undefined
       const dir = await this.#lock.run(() => this.#store(files, database))
       log.warn({ app, fn, database, dir }, 'saved a database that was outside a volume')

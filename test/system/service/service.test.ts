@@ -165,6 +165,17 @@ test('TLS from relative paths in /root: commands, restarts and reloads work', as
   expect(await show('MainPID')).toBe(pid)
 })
 
+test('a database outside a volume is saved after a crash of fnd', async () => {
+  await run(`./fnd service install; mkdir -p rows
+    echo 'jobs: echo $(date +%N) > shop.db; sleep 600' > rows/Procfile; fnd deploy rows --app shop`)
+  await untilSucceeds('[ $(systemctl show fnd -P NFileDescriptorStore) = 2 ]')
+  await run(`kill -KILL ${await show('MainPID')}`)
+  await untilSucceeds('fnd status | grep discarded/shop/rows')
+  expect(await run('cat /var/lib/fnd/discarded/shop/rows/*/shop.db')).toMatch(/^\d{9}$/)
+  await run('fnd apps rm shop --recursive --yes')
+  await untilSucceeds('[ $(systemctl show fnd -P NFileDescriptorStore) = 1 ]')
+})
+
 test('the watchdog leaves a healthy server alone and replaces a stuck one', async () => {
   await machine.write('/etc/systemd/system/fnd.service.d/fast.conf', '[Service]\nWatchdogSec=4\n')
   await run('./fnd service install; fnd deploy hello.ts; sleep 6')
