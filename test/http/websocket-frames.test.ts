@@ -54,6 +54,27 @@ test('fragments with pings between them arrive in order, however the bytes are s
   await fc.assert(property, seeded(50))
 })
 
+test('a masked payload is restored, however the bytes are split', async () => {
+  const bytesOf = (minLength: number, maxLength: number) =>
+    fc.uint8Array({ minLength, maxLength, size: 'max' })
+  const steps = fc.integer({ min: 1, max: 1000 })
+  const property = fc.property(bytesOf(126, 900), bytesOf(4, 4), steps, (payload, key, step) => {
+    const masked = payload.map((byte, at) => byte ^ key[at % 4])
+    const head = Uint8Array.of(0x82, 0xfe, payload.length >> 8, payload.length)
+    const [bytes, whole] = [1, 2].map(() => Buffer.concat([head, key, masked]))
+    const reader = new MessageReader('client')
+    expect(reader.isWholeMessage(whole)).toBe(true)
+    expect(whole.subarray(8)).toEqual(Buffer.from(payload))
+    let last: unknown
+    for (let at = 0; at < bytes.length; at += step) {
+      reader.push(bytes.subarray(at, at + step))
+      for (let next = reader.next(); next !== undefined; next = reader.next()) last = next
+    }
+    expect(last).toMatchObject({ payload: Buffer.from(payload) })
+  })
+  await fc.assert(property, seeded(100))
+})
+
 test.each([
   ['text', '818201020304' + '6060', '818200000000' + '6162'],
   ['text beyond ASCII', '818201020304' + 'c2b4', '818200000000' + 'c3b6'],

@@ -38,6 +38,8 @@ const finalBit = 0x80
 const maskBit = 0x80
 const keyBytes = 4
 const shortBytesMax = 125
+/** Unmasking four bytes at a time repays the making of a view from here on. */
+const viewedBytesMin = 256
 const nothing: Buffer = Buffer.alloc(0)
 
 function lengthBytesOf(length: number): number {
@@ -103,8 +105,13 @@ function headOf(bytes: Buffer, sender: Sender): FrameHead | 'malformed' | undefi
 /** `key` has its first byte in the lowest bits. Returns the key for the bytes that follow. */
 function unmask(bytes: Buffer, key: number, start = 0): number {
   if (key === 0) return 0
-  for (let at = start; at < bytes.length; at++)
-    bytes[at] = (bytes[at] ?? 0) ^ (key >>> (8 * ((at - start) & 3)))
+  let at = start
+  if (bytes.length > viewedBytesMin) {
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+    for (const last = bytes.length - keyBytes; at <= last; at += keyBytes)
+      view.setInt32(at, view.getInt32(at, true) ^ key, true)
+  }
+  for (; at < bytes.length; at++) bytes[at] = (bytes[at] ?? 0) ^ (key >>> (8 * ((at - start) & 3)))
   const bits = 8 * ((bytes.length - start) & 3)
   return bits === 0 ? key : (key >>> bits) | (key << (32 - bits))
 }
