@@ -94,7 +94,7 @@ test('a deploy of too many functions is refused', async () => {
   const { status, body } = await fnd.send(
     fnd.root,
     'POST /fnd/v1/projects',
-    projectOf('huge', 2501),
+    projectOf('huge', 1501),
   )
-  expect([status, body.message]).toEqual([400, expect.stringContaining('at most 2500 functions')])
+  expect([status, body.message]).toEqual([400, expect.stringContaining('at most 1500 functions')])
 })

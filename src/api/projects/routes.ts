@@ -189,7 +189,7 @@ function checkOrder({ state }: Deps, { input, app, fns }: Plan): void {
 }
 
 /** Every node applies a deploy in one step, which must end before followers call an election. */
-const changedFnsMax = 2500
+const changedFnsMax = 1500
 
 /** The number of new functions is known before any is planned. */
 function countNewFns({ state }: Deps, { name, functions }: ProjectInput): number {
