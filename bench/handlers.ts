@@ -8,6 +8,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { freePort } from '../test/launcher.ts'
 import { until } from '../test/until.ts'
 import { type Figure, printFigures } from './figures.ts'
 import { BenchFnd, binary, median } from './fnd.ts'
@@ -62,17 +63,19 @@ const echoDir = join(fnd.dir, 'echo')
 await Bun.write(
   join(echoDir, 'server.js'),
   `Bun.serve({
-    ...(process.argv[2] ? { unix: process.argv[2] } : { port: process.env.PORT }),
+    port: process.env.PORT,
     fetch: (request, server) => (server.upgrade(request) ? undefined : new Response('ok')),
     websocket: { message: (socket, data) => void socket.send(data) },
   })`,
 )
 const echoFlags = ['--app', 'bench', '--name', 'echo', '--start', 'bun server.js']
 await Bun.$`${binary} deploy ${echoDir} ${echoFlags}`.env(fnd.environment).quiet()
-const echoSocket = join(echoDir, 'http.sock')
-stack.use(Bun.spawn([process.execPath, 'server.js', echoSocket], { cwd: echoDir }))
-await until(() => fetch('http://echo/', { unix: echoSocket }).catch(() => undefined), 'it listens')
-const nginx = stack.use(await startNginx(echoDir, `unix:${echoSocket}`, '', true))
+// Both proxies reach the service over TCP.
+const echoEnv = { PORT: String(await freePort()) }
+const echoAddress = `127.0.0.1:${echoEnv.PORT}`
+stack.use(Bun.spawn([process.execPath, 'server.js'], { cwd: echoDir, env: echoEnv }))
+await until(() => fetch(`http://${echoAddress}/`).catch(() => undefined), 'it listens')
+const nginx = stack.use(await startNginx(echoDir, echoAddress, '', true))
 
 const echoes = (url: string) => async () => {
   const message = 'x'.repeat(100)
