@@ -89,6 +89,12 @@ export class SimRedis implements RedisRecords {
     return this.#context.disk.redis.get(key)
   }
 
+  keys(start: Bytes, end: Bytes, isReverse: boolean): Iterable<Bytes> {
+    return this.#context.disk.redis.keys(start, end, isReverse)
+  }
+
+  refresh(): void {}
+
   write(changes: RowChanges, done: (error: FndError | undefined) => void): void {
     const { world, disk, process, prng, failpoint } = this.#context
     if (disk.isFullForLog(world.nowMs)) {

@@ -15,6 +15,7 @@ import { decodePosition } from '../../src/store/redis/position.ts'
 import { recoverStore } from '../../src/store/snapshot/recover.ts'
 import { openLog, temporaryDir, writeLog } from './sample.ts'
 import { createSurvivor, options } from './snapshot/recover-setup.ts'
+import { noRanges } from './no-ranges.ts'
 
 const keys = Array.from({ length: 5000 }, (_, at) => `\x01k${at}`)
 const normal = (index: number, entry: string): CommittedEntry => ({
@@ -46,6 +47,7 @@ async function crashWhileWriting(dir: string, logged: number) {
   const crashed = Promise.withResolvers<void>()
   let writesLeft = Number.POSITIVE_INFINITY
   const records = {
+    ...noRanges,
     get: (key: string) => file.get(key),
     write: (...args: Parameters<LmdbRedis['write']>) =>
       writesLeft-- > 0 ? file.write(...args) : crashed.resolve(),

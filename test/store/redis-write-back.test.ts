@@ -8,6 +8,7 @@ import { encodeEffect, encodeRedisEntry, noBatch } from '../../src/store/redis/e
 import { lateWriteLimits } from '../../src/store/redis/file.ts'
 import type { RedisRecords } from '../../src/store/redis/records.ts'
 import { virtualTime } from '../virtual-time.ts'
+import { noRanges } from './no-ranges.ts'
 
 const keys = ['\x01a', '\x01b', '\x01c']
 
@@ -26,6 +27,7 @@ function start(rows = new Map<string, string | undefined>()) {
   const { clock, advance } = virtualTime()
   const disk = { transactionsLeft: Infinity }
   const records: RedisRecords = {
+    ...noRanges,
     get: key => rows.get(key),
     write: (changes, done) =>
       clock.soon(() => {
@@ -106,7 +108,7 @@ test('a snapshot replaces the rows that a full disk has left unwritten', () => {
   const leader = start()
   leader.write(7)
   db.detach()
-  db.attach({ get: key => leader.rows.get(key), write: () => expect.unreachable() })
+  db.attach({ ...noRanges, get: key => leader.rows.get(key), write: () => expect.unreachable() })
   expect([db.partialUntil, ...keys.map(key => db.get(key))]).toEqual([0, '7', '7', '7'])
 })
 
@@ -131,6 +133,7 @@ test.each([
 ])('a burst and $busyS s of writes leave memory after $writtenS s', ({ busyS, writtenS }) => {
   const { clock, advance } = virtualTime()
   const records: RedisRecords = {
+    ...noRanges,
     get: () => undefined,
     write: (_, done) => clock.soon(() => done(undefined)),
   }

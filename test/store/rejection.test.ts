@@ -18,6 +18,7 @@ import { until } from '../until.ts'
 import { aCall, anEnd, limits, openQueueing } from './queue/calls.ts'
 import { MemoryRecords } from './queue/memory-records.ts'
 import { anApp, entryOf, temporaryDir } from './sample.ts'
+import { noRanges } from './no-ranges.ts'
 
 const create = (name: string) => ({ type: 'app.create', app: anApp(name) }) as const
 const rawEntry = (index: number, bytes: Uint8Array) =>
@@ -132,7 +133,7 @@ describe('the queue', () => {
 
 test('Redis applies nothing of an entry that cannot be read to its end', () => {
   using faults = collectFaults()
-  const records = { get: () => undefined, write: () => undefined }
+  const records = { ...noRanges, get: () => undefined, write: () => undefined }
   const db = new RedisDb({ records, create: () => records, scheduler })
   const pass = (effects: string) =>
     ({

@@ -8,6 +8,7 @@ import type { RedisDb } from '../../store/redis/db.ts'
 import type { ExecutionLimits, OnFault, Protocol, Request } from '../types.ts'
 import type { Call } from './calls.ts'
 import { encodeOperation } from './messages.ts'
+import { AppliedRanges } from './rows/applied-ranges.ts'
 import { AppliedRows, readKindOf } from './rows/applied-rows.ts'
 import { type Apps, spaceKey } from './rows/spaces.ts'
 
@@ -35,11 +36,13 @@ export class LocalReads {
   readonly #deps: LocalReadsDeps
   /** The apps that were read since the last `takeCounts`. */
   readonly #byApp = new Map<string, AppliedRows>()
+  readonly #ranges: AppliedRanges
   #unconfirmed = 0
   #isBehind = false
 
   constructor(deps: LocalReadsDeps) {
     this.#deps = deps
+    this.#ranges = new AppliedRanges(deps.db)
   }
 
   get hasCounts(): boolean {
@@ -108,7 +111,7 @@ export class LocalReads {
     if (!isWhole || generation === undefined || !hasRoom(appId)) return undefined
     let rows = this.#byApp.get(appId)
     if (rows?.generation !== generation) {
-      rows = new AppliedRows(db, appId, generation, limits)
+      rows = new AppliedRows({ db, ranges: this.#ranges, limits }, appId, generation)
       this.#byApp.set(appId, rows)
     }
     return rows

@@ -29,7 +29,7 @@ import {
 } from './entry.ts'
 import { type BeginCopy, FileWriter } from './file-writer.ts'
 import { decodePosition, initialPosition, type RedisPosition } from './position.ts'
-import type { RedisRecords } from './records.ts'
+import type { RedisRecords, RowChanges } from './records.ts'
 import { RowCache } from './row-cache.ts'
 
 export interface RedisDbOptions {
@@ -46,9 +46,18 @@ export interface RedisDbOptions {
 /** Receives each entry that takes effect, in that turn, and `reset` after a snapshot install. */
 export type RedisListener = (event: RedisEntry | { readonly type: 'reset' }) => void
 
+/** The file stays as it is for as long as `changes` is the same object. */
+export interface RestingLayers {
+  readonly file: RedisRecords
+  readonly changes: RowChanges
+  /** A key is appended whenever it gains or loses a value in `changes`. */
+  readonly toggledKeys: readonly Bytes[]
+}
+
 const rowsPerSliceDefault = 1024
 /** About what a changed row takes in memory beside its bytes. */
 const rowOverheadBytes = 256
+const toggleOverheadBytes = 48
 /** A few keys that change often take little memory. This multiple of `bytesMax` bounds a replay. */
 const replayFactor = 2
 /**
@@ -66,6 +75,7 @@ export class RedisDb {
   readonly #writeBack: WriteBack<RedisPosition>
   #records: RedisRecords | undefined
   #active = new Map<Bytes, Bytes | undefined>()
+  #toggledKeys: Bytes[] = []
   /** The memory that `#active` takes, and the size of the entries that a start would replay. */
   #activeBytes = 0
   #entryBytes = 0
@@ -146,6 +156,12 @@ export class RedisDb {
     const stored = this.#records?.get(key)
     if (stored !== undefined) this.#cache.offer(key, stored)
     return stored
+  }
+
+  /** Undefined while a write is under way. */
+  get restingLayers(): RestingLayers | undefined {
+    if (this.#records === undefined || this.#frozen.size > 0) return undefined
+    return { file: this.#records, changes: this.#active, toggledKeys: this.#toggledKeys }
   }
 
   /** The applied changes that are not durable yet, as effects. */
@@ -288,7 +304,11 @@ export class RedisDb {
   #change(key: Bytes, value: Bytes | undefined): void {
     const before = this.#active.get(key)
     const isNew = before === undefined && !this.#active.has(key)
-    this.#active.set(isNew ? detached(key) : key, value && detached(value))
+    const isToggled = (before === undefined) !== (value === undefined)
+    const kept = isNew || isToggled ? detached(key) : key
+    this.#active.set(kept, value && detached(value))
+    if (isToggled) this.#toggledKeys.push(kept)
+    if (isToggled && !isNew) this.#activeBytes += key.length + toggleOverheadBytes
     this.#activeBytes += (value?.length ?? 0) - (before?.length ?? 0)
     if (!isNew) return
     this.#activeBytes += key.length + rowOverheadBytes
@@ -304,6 +324,7 @@ export class RedisDb {
 
   #clearActive(): void {
     this.#active = new Map()
+    this.#toggledKeys = []
     this.#activeBytes = 0
     this.#entryBytes = 0
     this.#cancelLateWrite?.()

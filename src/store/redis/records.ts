@@ -8,6 +8,10 @@ export type RowChanges = ReadonlyMap<Bytes, Bytes | undefined>
 export interface RedisRecords {
   /** Throws `FndError` `data-damaged`. */
   get(key: Bytes): Bytes | undefined
+  /** The keys with `start <= key < end`. */
+  keys(start: Bytes, end: Bytes, isReverse: boolean): Iterable<Bytes>
+  /** Makes later reads see everything that is durable. */
+  refresh(): void
   /** Like `QueueRecords.write`. */
   write(changes: RowChanges, done: (error: FndError | undefined) => void): void
 }

@@ -3,10 +3,12 @@
 import { expect, test } from 'bun:test'
 import { FndError } from '../../../src/base/errors.ts'
 import { criticalScheduler } from '../../../src/raft/scheduler.ts'
+import { AppliedRanges } from '../../../src/redis/replication/rows/applied-ranges.ts'
 import { AppliedRows } from '../../../src/redis/replication/rows/applied-rows.ts'
 import { RedisDb } from '../../../src/store/redis/db.ts'
 import { limits, openExecutor } from './executor.ts'
 import { openSessions } from './sessions.ts'
+import { noRanges } from '../../store/no-ranges.ts'
 
 const value = '$1\r\nv\r\n'
 const nil = '$-1\r\n'
@@ -41,10 +43,32 @@ test('a node gives the replies that the executor gives', () => {
   ])
 })
 
+test('a node lists collections of many rows as the executor does', () => {
+  const items = Array.from({ length: 200 }, (_, at) => at)
+  const pairs = items.map(at => `${at % 7} m${at}`).join(' ')
+  const writes = [
+    ...[`ZADD z ${pairs}`, `RPUSH l ${pairs}`],
+    ...['LINSERT l BEFORE m50 new', 'ZREM z m7'],
+  ]
+  const lines = [
+    ...['ZRANGE z 0 99 WITHSCORES', 'ZREVRANGE z 5 -1', 'ZRANGEBYSCORE z (2 5 LIMIT 3 40'],
+    ...['ZCOUNT z 1 3', 'LRANGE l 30 229', 'LINDEX l 200'],
+  ]
+  const { connect, reads } = openSessions(...writes)
+  const replies = connect().call(...lines)
+  reads[0]?.(true, 1)
+  expect(replies).toEqual([
+    openExecutor()
+      .run('a', ...writes, ...lines)
+      ?.slice(writes.length),
+  ])
+})
+
 test('a row that was read before a snapshot is read from the new file afterwards', () => {
   const fileWith = (text: string) => ({
     get: (key: string) => (key === 'row' ? text : undefined),
     write: () => {},
+    ...noRanges,
   })
   const records = fileWith('old')
   const db = new RedisDb({ records, create: () => records, scheduler: criticalScheduler })
@@ -80,7 +104,7 @@ test.each<[string, (parts: ReturnType<typeof openSessions>) => unknown]>([
 })
 
 test('the listing of a large collection goes to the leader without a read index', () => {
-  const members = Array.from({ length: 200 }, (_, at) => `m${at}`)
+  const members = Array.from({ length: 300 }, (_, at) => `m${at}`)
   const { connect, reads, turn, batches } = openSessions(`SADD s ${members.join(' ')}`)
   connect().call('SMEMBERS s')
   turn()
@@ -125,7 +149,11 @@ test('no local read overtakes the waiters that a pass has left unserved', () => 
   const position = { nowMs: 0 }
   const db = { position, get: (key: string) => stored.get(key) } as unknown as RedisDb
   const lengthNow = () =>
-    new AppliedRows(db, 'a', '1', limits).run([{ command: ['LLEN', 'jobs'] }], 2, 0)
+    new AppliedRows({ db, ranges: new AppliedRanges(db), limits }, 'a', '1').run(
+      [{ command: ['LLEN', 'jobs'] }],
+      2,
+      0,
+    )
   for (let count = 0; count < 3; count++) send('a', ['BLPOP jobs 0'])
   finish()
   send('a', [`RPUSH jobs${` ${'x'.repeat(1000)}`.repeat(3)}`])

@@ -30,6 +30,7 @@ export function openSessions(...lines: string[]) {
     appliedIndex: 1,
     isAttached: true,
     get: (key: string) => stored.get(key),
+    restingLayers: { file: stored, changes: new Map(), toggledKeys: [] },
     subscribe: (given: RedisListener) => {
       listener = given
       return () => {}
@@ -57,7 +58,7 @@ export function openSessions(...lines: string[]) {
     },
     reads: new LocalReads({
       member,
-      db: db as RedisDb,
+      db: db as unknown as RedisDb,
       apps: () => new Map([['a', '1']]),
       limits,
       runTask: (_appId, task) => task(),

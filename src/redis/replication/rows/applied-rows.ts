@@ -1,6 +1,6 @@
 /**
  * Runs small reads on the rows that this node has applied, with the executor's own commands. A read
- * that would write, scan rows or take long stops, and is left to the leader. That includes one that
+ * that would write or take long stops, and is left to the leader. That includes one that
  * meets an expired key, since only a committed deletion keeps the key from coming back.
  */
 
@@ -14,7 +14,6 @@ import { definitionOf, runCommand, withoutBlocking } from '../../commands/dispat
 import { AppData } from '../../data/app-data.ts'
 import { hashed } from '../../data/encoding.ts'
 import { headsPrefixOf, type Keyspace, liveStringIn } from '../../data/keyspace.ts'
-import { mostChunkItems } from '../../data/list.ts'
 import { totalsRow } from '../../data/totals.ts'
 import { LongWork, leaveToExecutor, smallWork } from '../../data/work.ts'
 import { encodeReply } from '../../reply.ts'
@@ -25,10 +24,12 @@ import type {
   KeyCounters,
   Protocol,
   Request,
+  RowCursor,
   Rows,
 } from '../../types.ts'
 import { stagedRow } from '../long/staged.ts'
 import { unservedRow } from '../unserved-waiters.ts'
+import type { AppliedRanges } from './applied-ranges.ts'
 import { keyIn, spaceKey } from './spaces.ts'
 
 /** A listing reads a range of rows, unless its collection is small enough to lie in one row. */
@@ -51,6 +52,7 @@ for (const kind of ['lookup', 'listing'] as const) {
 const wordsMax = 1024
 const wordBytesMax = 1024
 const listingsMax = 32
+const listedItemsMax = 256
 const replyBytesMax = 512 * 1024
 
 /** Returns undefined unless all requests are small reads. */
@@ -68,6 +70,12 @@ export function readKindOf(requests: readonly Request[]): ReadKind | undefined {
   return listings > 0 ? 'listing' : 'lookup'
 }
 
+export interface AppliedRowsDeps {
+  readonly db: RedisDb
+  readonly ranges: AppliedRanges
+  readonly limits: ExecutionLimits
+}
+
 /** One generation of an app's keys. */
 export class AppliedRows implements Rows, ExecutionContext {
   readonly appId: string
@@ -80,7 +88,6 @@ export class AppliedRows implements Rows, ExecutionContext {
   nowMs = 0
   readonly put = leaveToExecutor
   readonly delete = leaveToExecutor
-  readonly range = leaveToExecutor
   readonly usedBytes = leaveToExecutor
   readonly random = leaveToExecutor
   readonly keyChanged = leaveToExecutor
@@ -90,6 +97,7 @@ export class AppliedRows implements Rows, ExecutionContext {
   readonly publish = leaveToExecutor
   readonly atomically = leaveToExecutor
   readonly #db: RedisDb
+  readonly #ranges: AppliedRanges
   /** Every read needs the next four, which hold at this position. */
   #position: RedisPosition | undefined
   /** Undefined while the app has no rows. */
@@ -100,8 +108,9 @@ export class AppliedRows implements Rows, ExecutionContext {
   /** The rows show only a part of a long request's changes, or what is owed to waiters. */
   #isUnsettled = false
 
-  constructor(db: RedisDb, appId: string, generation: string, limits: ExecutionLimits) {
+  constructor({ db, ranges, limits }: AppliedRowsDeps, appId: string, generation: string) {
     this.#db = db
+    this.#ranges = ranges
     this.appId = appId
     this.generation = generation
     this.limits = limits
@@ -109,6 +118,11 @@ export class AppliedRows implements Rows, ExecutionContext {
 
   get(key: Bytes): Bytes | undefined {
     return key === totalsRow ? this.#totals : this.#read(key)
+  }
+
+  range(start: Bytes, end: Bytes, isReverse?: boolean, cut = 0): RowCursor {
+    const prefix = this.#prefix ?? leaveToExecutor()
+    return this.#ranges.range(prefix + start, prefix + end, isReverse, prefix.length + cut)
   }
 
   /** Returns the replies to the first requests, as far as this node can give them. */
@@ -127,7 +141,7 @@ export class AppliedRows implements Rows, ExecutionContext {
         if (reply === undefined) {
           app ??= new AppData(this, database)
           const keys = app.database(database)
-          if (needsRange(args, keys)) break
+          if (isLongListing(args, keys)) break
           reply = replyTo(args, keys, protocol)
         }
         replies.push(reply)
@@ -177,14 +191,13 @@ export class AppliedRows implements Rows, ExecutionContext {
   }
 }
 
-/** Recognises most listings of large keys early, because an exception costs more than a read. */
-function needsRange(args: Args, keys: Keyspace): boolean {
+/** Recognises most long listings early. Any other stops when it has used up `smallWork`. */
+function isLongListing(args: Args, keys: Keyspace): boolean {
   const head = kinds.get(args[0] ?? '') === 'listing' ? keys.find(args[1] ?? '') : undefined
-  if (!head?.id) return false
-  if (head.type !== 'list') return true
-  // Only the chunks at the ends of a list are found without a range.
-  const [, count] = sliceOf(Number(args[2]), Number(args[3]), head.count)
-  return count > mostChunkItems
+  if (!head?.id || head.count <= listedItemsMax) return false
+  if (args.length === 2) return true
+  const isByRank = args.length <= 5 && /^(?:l|z|zrev)range$/.test(nameOf(args))
+  return isByRank && sliceOf(Number(args[2]), Number(args[3]), head.count)[1] > listedItemsMax
 }
 
 /** Runs one command that is no script. */

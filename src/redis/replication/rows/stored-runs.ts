@@ -5,15 +5,10 @@
  */
 import { type KeySlice, SortedKeys, sliceOfSorted } from '../../../base/sorted-keys.ts'
 import { type Bytes, detached } from '../../../store/redis/codec.ts'
+import type { RedisRecords } from '../../../store/redis/records.ts'
 
 /** The rows on disk, which another thread writes. */
-export interface StoredRows {
-  get(key: Bytes): Bytes | undefined
-  /** The keys with `start <= key < end`. */
-  keys(start: Bytes, end: Bytes, isReverse: boolean): Iterable<Bytes>
-  /** Makes later reads see everything that is durable. */
-  refresh(): void
-}
+export type StoredRows = Omit<RedisRecords, 'write'>
 
 /** All rows with `start <= key < end`. No two kept runs overlap. */
 interface Run {
