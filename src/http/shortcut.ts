@@ -24,7 +24,7 @@ export class Shortcut {
 
 const shortcuts = new WeakMap<ReadableStream, Shortcut>()
 
-/** If anything stands between the writer and the reader, they get different ones, without effect. */
+/** If another stream stands between the writer and the reader, no piece takes the shortcut. */
 export function shortcutOf(stream: ReadableStream): Shortcut {
   return shortcuts.getOrInsertComputed(stream, () => new Shortcut())
 }

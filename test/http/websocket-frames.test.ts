@@ -59,9 +59,10 @@ test('a masked payload is restored, however the bytes are split', async () => {
     fc.uint8Array({ minLength, maxLength, size: 'max' })
   const steps = fc.integer({ min: 1, max: 1000 })
   const property = fc.property(bytesOf(126, 900), bytesOf(4, 4), steps, (payload, key, step) => {
-    const masked = payload.map((byte, at) => byte ^ key[at % 4])
+    const masked = payload.map((byte, at) => byte ^ (key[at % 4] ?? 0))
     const head = Uint8Array.of(0x82, 0xfe, payload.length >> 8, payload.length)
-    const [bytes, whole] = [1, 2].map(() => Buffer.concat([head, key, masked]))
+    const bytes = Buffer.concat([head, key, masked])
+    const whole = Buffer.from(bytes)
     const reader = new MessageReader('client')
     expect(reader.isWholeMessage(whole)).toBe(true)
     expect(whole.subarray(8)).toEqual(Buffer.from(payload))

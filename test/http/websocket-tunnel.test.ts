@@ -94,8 +94,9 @@ test('messages keep their order in both directions, and precede the close', asyn
   const property = fc.property(arrivals, async all => {
     const [caller, tunnel] = [new MemoryTransport(), new Tunnel()]
     caller.receiver = tunnel
-    let sink!: ReadableStreamDefaultController
-    const frames = new ReadableStream({ start: own => void (sink = own) })
+    const started = Promise.withResolvers<ReadableStreamDefaultController>()
+    const frames = new ReadableStream({ start: started.resolve })
+    const sink = await started.promise
     const running = tunnel.run(caller, frames)
     const seen = { toFunction: '' }
     const wanted = { toCaller: '', toFunction: '' }
@@ -113,7 +114,7 @@ test('messages keep their order in both directions, and precede the close', asyn
     for (const [at, { length, splitAt, turnCount }] of all.entries()) {
       const piecesOf = (frame: string) =>
         [frame.slice(0, splitAt), frame.slice(splitAt)].filter(Boolean)
-      const [reply, request] = ['', '\0\0\0\0'].map(key => binaryFrame(length, at, key))
+      const [reply, request] = [binaryFrame(length, at, ''), binaryFrame(length, at, '\0\0\0\0')]
       for (const piece of piecesOf(request)) caller.send(piece)
       for (const piece of piecesOf(reply).map(one => Buffer.from(one, 'latin1')))
         if (!shortcutOf(frames).offer(piece)) sink.enqueue(piece)

@@ -68,7 +68,7 @@ async function observe(make: Make) {
     for (const use of uses) {
       const caller = new AbortController()
       const options = { ...init(), signal: caller.signal, duplex: 'half' }
-      const request = make(`${origin}/a/../ö?q= 1`, options)
+      const request = make(`${origin}/a/../ö?q= 1`, options as RequestInit)
       seen.push(await Promise.try(use, request, caller).catch(error => [error.name, error.message]))
     }
   }

@@ -83,8 +83,8 @@ const callNames = ['bind', 'listen', 'connect'] as const
 
 /**
  * The arguments of a call, and the thread that waits in it. `listen` has no address. A signal or a
- * snapshot's pause makes the kernel repeat a call, even after fnd has carried it out. A handler must
- * therefore succeed for a socket that it has bound already.
+ * snapshot's pause makes the kernel repeat a call, even after fnd has carried it out. A handler
+ * must therefore succeed for a socket that it has bound already.
  */
 export interface SocketCall {
   readonly name: (typeof callNames)[number] | undefined
