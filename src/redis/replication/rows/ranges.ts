@@ -56,6 +56,9 @@ class Walk<Slice extends KeySlice> {
   at = 0
   /** The keys of the slice that have not been passed. */
   left = 0
+  /** Whether the first of them is known not to be deleted. */
+  isChecked = false
+  disturbedSlice: Slice | undefined
   readonly #first: (start: Bytes, end: Bytes) => Slice | undefined
   readonly #isReverse: boolean
   /** The range that is left after the slice. */
@@ -82,6 +85,7 @@ class Walk<Slice extends KeySlice> {
   }
 
   pass(count: number): void {
+    this.isChecked = false
     this.left -= count
     this.at += this.#isReverse ? -count : count
   }
@@ -170,10 +174,14 @@ class MergedCursor implements RowCursor {
     const live = this.#live.peek()
     const stored = this.#peekStored()
     if (live === undefined) return stored === undefined ? undefined : this.#stored
-    if (stored === undefined) return this.#live
-    if (this.#isReverse ? stored > live : stored < live) return this.#stored
-    if (stored === live) this.#stored.pass(1)
+    if (stored === undefined || this.#precedes(live, stored)) return this.#live
+    if (stored !== live) return this.#stored
+    this.#stored.pass(1)
     return this.#live
+  }
+
+  #precedes(key: Bytes, other: Bytes): boolean {
+    return this.#isReverse ? key > other : key < other
   }
 
   /** How many rows of the leading walk are known to follow each other with nothing between. */
@@ -182,21 +190,23 @@ class MergedCursor implements RowCursor {
     if (!isLive && this.#hasDeletions) return 1
     const other = isLive ? this.#peekStored() : this.#live.peek()
     if (other === undefined) return walk.left
+    // A slice that the other walk has disturbed once is seldom worth another comparison.
+    if (walk.disturbedSlice === walk.slice) return 1
     const { keys, from, to } = walk.slice as KeySlice
-    const isAhead = this.#isReverse
-      ? (keys[from] as Bytes) > other
-      : (keys[to - 1] as Bytes) < other
-    return isAhead ? walk.left : 1
+    if (this.#precedes(keys[this.#isReverse ? from : to - 1] as Bytes, other)) return walk.left
+    walk.disturbedSlice = walk.slice
+    return 1
   }
 
   /** The next key on disk that is not deleted here. */
   #peekStored(): Bytes | undefined {
     const walk = this.#stored
-    if (!this.#hasDeletions) return walk.peek()
+    if (!this.#hasDeletions || walk.isChecked) return walk.peek()
     const { changes, skips } = this.#sources
     for (let key = walk.peek(); key !== undefined; key = walk.peek()) {
       if (!changes.isDeleted(key)) {
         this.#bound = undefined
+        walk.isChecked = true
         return key
       }
       walk.pass(1)
