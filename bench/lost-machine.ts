@@ -38,6 +38,8 @@ interface Subject {
   checkpoint?(): Promise<unknown>
   /** Writes a second, with eight clients. */
   readonly peakRate: Load
+  /** The same, if each write adds a row and a file. */
+  readonly uploadRate?: Load
 }
 
 /** Writes until `end` is aborted, and returns its figure. */
@@ -53,15 +55,24 @@ const sqliteServer = `
       fs.writeFileSync('data/' + id, 'an upload')
       db.run('INSERT INTO ids VALUES (?)', [id])
     },
+    upload() {
+      const { lastInsertRowid } = db.run('INSERT INTO burst VALUES (NULL)')
+      fs.writeFileSync('data/burst/' + lastInsertRowid, 'an upload')
+    },
+    async reset() {
+      await fs.promises.rm('data/burst', { recursive: true, force: true })
+      fs.mkdirSync('data/burst')
+      db.run('DROP TABLE IF EXISTS burst; CREATE TABLE burst (id INTEGER PRIMARY KEY)')
+    },
     change() {
       const row = 1 + Math.floor(Math.random() * 100000)
       db.run('UPDATE filler SET v = randomblob(1000) WHERE rowid = ?', [row])
     },
     last: () => db.query('SELECT max(id) FROM ids').values()[0][0],
   }
-  require('http').createServer((request, response) => {
+  require('http').createServer(async (request, response) => {
     const [, name, argument] = request.url.split('/')
-    response.end(String(actions[name]?.(argument)))
+    response.end(String(await actions[name]?.(argument)))
   }).listen(process.env.PORT)`
 
 function secondsSince(startMs: number): number {
@@ -70,24 +81,27 @@ function secondsSince(startMs: number): number {
 
 async function deploySqlite(node: Fnd, user: Workspace): Promise<Subject> {
   user.write({ 'server.js': sqliteServer, Procfile: 'web: bun server.js' })
-  await user.ok('deploy . --app shop --name db --volume data --min-instances 1')
+  await user.ok('deploy . --app shop --name db --volume data --min-instances 1 --timeout 240')
   async function get(path: string): Promise<string> {
     const response = await fetch(`${node.url}/t/shop/db/${path}`)
     if (!response.ok) throw new Error(await response.text())
     return response.text()
   }
+  async function rateOf(action: string, end: AbortSignal): Promise<number> {
+    let count = 0
+    const startMs = performance.now()
+    const client = async () => {
+      for (; !end.aborted; count++) await get(action)
+    }
+    await Promise.all(Array.from({ length: 8 }, client))
+    return count / secondsSince(startMs)
+  }
   return {
     write: id => get(`add/${id}`),
     lastId: async () => Number(await get('last')),
-    async peakRate(end) {
-      let count = 0
-      const startMs = performance.now()
-      const client = async () => {
-        for (; !end.aborted; count++) await get('change')
-      }
-      await Promise.all(Array.from({ length: 8 }, client))
-      return count / secondsSince(startMs)
-    },
+    checkpoint: () => get('reset'),
+    peakRate: end => rateOf('change', end),
+    uploadRate: end => rateOf('upload', end),
   }
 }
 
@@ -181,6 +195,8 @@ async function measure(kind: string) {
     return { ratio: value / rare.value, atRiskS }
   }
   const peak = await compare('writes a second', subject.peakRate)
+  const uploads = subject.uploadRate && (await compare('uploads a second', subject.uploadRate))
+  if (uploads) console.log(`${kind}: peak rate of uploads ÷ 1m: ${uploads.ratio.toFixed(2)}`)
   const p99 = await compare('p99 in ms', end => writeSteadily(subject, acknowledged, end))
   // The loss depends on the moment, so the writes go on until the home is killed.
   for (const endMs = Date.now() + 3000 * Math.random(); Date.now() < endMs; await Bun.sleep(20)) {
