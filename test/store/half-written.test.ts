@@ -13,9 +13,9 @@ import { lateWriteLimits, RedisFile } from '../../src/store/redis/file.ts'
 import { LmdbRedis } from '../../src/store/redis/lmdb.ts'
 import { decodePosition } from '../../src/store/redis/position.ts'
 import { recoverStore } from '../../src/store/snapshot/recover.ts'
+import { noRanges } from './no-ranges.ts'
 import { openLog, temporaryDir, writeLog } from './sample.ts'
 import { createSurvivor, options } from './snapshot/recover-setup.ts'
-import { noRanges } from './no-ranges.ts'
 
 const keys = Array.from({ length: 5000 }, (_, at) => `\x01k${at}`)
 const normal = (index: number, entry: string): CommittedEntry => ({

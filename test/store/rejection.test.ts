@@ -15,10 +15,10 @@ import type { Command } from '../../src/store/state/commands.ts'
 import { StateDb } from '../../src/store/state/db.ts'
 import { collectFaults } from '../faults.ts'
 import { until } from '../until.ts'
+import { noRanges } from './no-ranges.ts'
 import { aCall, anEnd, limits, openQueueing } from './queue/calls.ts'
 import { MemoryRecords } from './queue/memory-records.ts'
 import { anApp, entryOf, temporaryDir } from './sample.ts'
-import { noRanges } from './no-ranges.ts'
 
 const create = (name: string) => ({ type: 'app.create', app: anApp(name) }) as const
 const rawEntry = (index: number, bytes: Uint8Array) =>

@@ -61,7 +61,7 @@ function openNode() {
   }
 }
 
-test('a range has the rows of the file and of memory, whenever the changes are written', async () => {
+test('a range has the rows of the file and of memory, whenever they are written', async () => {
   const step = fc.record({
     first: fc.nat(300),
     count: fc.constantFrom(1, 2, 20, 200),
