@@ -50,7 +50,6 @@ test('a member that is down holds back only its group, and a deploy repairs it',
   expect(await user.fails('deploy --prune')).toMatch(/shop\/db3 is not up.*fnd stop shop/s)
   expect(user.takeEvents()).toEqual([])
   await user.fails('restart shop/db3')
-  user.failing.clear()
   user.describe({ mode: 'repaired' })
   await user.ok('deploy')
   expect(user.takeEvents()).toEqual(['start db3', ...oneByOne('db2', 'db1')])
