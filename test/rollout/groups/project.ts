@@ -10,7 +10,7 @@ import { until } from '../../until.ts'
 const member = `
 const { FN_FN_NAME: name, OBSERVER, MODE, PEER, PORT } = process.env
 const tell = event => fetch(OBSERVER + event + '?' + name)
-if (MODE === 'broken' || !(await tell('may-run')).ok) process.exit(1)
+if (MODE === 'broken' || (MODE !== 'repaired' && !(await tell('may-run')).ok)) process.exit(1)
 await tell('start')
 process.on('SIGTERM', () => tell('stop').finally(() => process.exit(0)))
 const respond = async ({ url }) =>
@@ -24,7 +24,7 @@ if (MODE === 'short-lived') setTimeout(() => process.exit(1), 2500)
 
 export class GroupProject extends Workspace {
   primary = 'db1'
-  /** The members that exit instead of starting. */
+  /** The members that exit instead of starting, except in the mode `repaired`. */
   readonly failing = new Set<string>()
   startsWaitFor = Promise.resolve()
   readonly #fnd: Fnd

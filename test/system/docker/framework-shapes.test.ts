@@ -63,7 +63,7 @@ test('Rails: the entry point prepares the database, and a proxy listens first', 
     expect.stringContaining('--volume /rails/storage'),
   ])
   expect(await work.get('/t/blog/blog/')).toBe('1000 prepared routes.rb')
-  await work.ok('restart blog/blog')
+  await work.ok('restart blog/blog --yes')
   expect((await fetch(`${fnd.url}/t/blog/blog/`)).status).toBe(200)
 })
 

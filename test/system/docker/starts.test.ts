@@ -101,7 +101,7 @@ test('with many layers, --disk counts what is written, but not a change of owner
     '[web v1] fnd: its largest file is /app/lib/copy',
   )
   // It would start again, and another test counts the daemon's starts.
-  await work.ok('stop layered/web')
+  await work.ok('stop layered/web --yes')
 })
 
 test('an image that cannot start is down, and later gets the defaults of a service', async () => {
