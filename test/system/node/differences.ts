@@ -102,6 +102,10 @@ export const inFunctionsAndServices: Differences = {
 
 /** fnd's flags for the sizes of the heap and of a request's head also apply to Node. */
 export const inFunctionsOnNode: Differences = {
+  'Compressed responses': {
+    'fetch-bodies.contentEncoding': ['text', null],
+    'fetch-bodies.twoEncodings': [true, null],
+  },
   'On both runtimes': {
     'http-server-limits.defaultHeaderSize': 'HTTP/1.1 200 OK',
     'isolation.threadMemoryLimit': accepted,
