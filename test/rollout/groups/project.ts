@@ -16,7 +16,7 @@ process.on('SIGTERM', () => tell('stop').finally(() => process.exit(0)))
 const respond = async ({ url }) =>
   new Response('', { status: url.endsWith('/primary') ? (await tell('is-primary')).status : 200 })
 Bun.serve({ port: 5400, fetch: respond })
-if (PEER) await fetch('http://' + PEER)
+while (PEER && !(await fetch('http://' + PEER).catch(() => false))) await Bun.sleep(200)
 Bun.serve({ port: 5401, fetch: respond })
 Bun.serve({ port: Number(PORT), fetch: respond })
 if (MODE === 'short-lived') setTimeout(() => process.exit(1), 2500)
