@@ -3,8 +3,11 @@
  * guessed, because an old version may have a vulnerability that a later one fixed.
  */
 import { timingSafeEqual } from 'node:crypto'
-import { FndError } from '../base/errors.ts'
+import { FndError, ignoreOperational } from '../base/errors.ts'
+import type { Specs } from '../exec/specs/specs.ts'
+import { requiresCredential } from '../model/settings/settings.ts'
 import type { SecretBox } from '../store/secrets.ts'
+import { type VersionRoutes, versionRouteId } from '../store/state/routing/version-routes.ts'
 import type { FnRoute } from '../store/state/state.ts'
 
 export type Signer = Pick<SecretBox, 'fingerprint'>
@@ -27,19 +30,39 @@ export function withoutVersion(name: string): string {
   return at < 0 ? name : name.slice(0, at)
 }
 
+type Code = Pick<Specs, 'isLocal' | 'fetch' | 'hasDroppedRule'>
+
 export function makeVersionAt(
   signer: Signer,
-  find: (fnId: string, version: number) => FnRoute | undefined,
+  versions: Pick<VersionRoutes, 'byId' | 'numberOf'>,
+  code: Code,
 ): VersionAt {
   return (route, name) => {
     const at = name.indexOf('@v')
     if (at < 0) return route
     const version = Number.parseInt(name.slice(at + 2), 10)
     const given = Buffer.from(name.slice(at))
-    const found = find(route.fn.id, version)
+    const found = versions.byId(versionRouteId(route.fn.id, version))
     const expected = Buffer.from(versionSuffix(signer, route.fn.id, version, found?.versionMs ?? 0))
     const isValid = given.length === expected.length && timingSafeEqual(given, expected)
     if (!isValid || found === undefined) throw new FndError('fn-version-not-found')
+    if (!requiresCredential(found.app.annotations, found.fn.annotations))
+      checkMayBePublic(code, found, version < (versions.numberOf(route) ?? Infinity))
     return found
   }
+}
+
+/**
+ * A function may have been opened after it had code that must stay private. The code of a new
+ * canary may not have arrived here yet, but its deploy has been checked.
+ */
+function checkMayBePublic(code: Code, version: FnRoute, isEarlier: boolean): void {
+  if (code.hasDroppedRule(version)) {
+    const message =
+      'That version had an access rule, and is served only while it needs a credential'
+    throw new FndError('fn-version-not-found', { message })
+  }
+  if (!isEarlier || code.isLocal(version)) return
+  code.fetch(version).catch(ignoreOperational)
+  throw new FndError('bundle-unreachable', { message: 'This node is still fetching that version' })
 }

@@ -85,7 +85,6 @@ import type { RolloutService } from '../rollout/service.ts'
 import { memoryUseOf } from '../status/memory-use.ts'
 import { reportQuotaUse } from '../status/quotas.ts'
 import type { Scale } from '../status/scale.ts'
-import { versionRouteId } from '../store/state/routing/version-routes.ts'
 import type { FailureQuery } from '../uptime/first-failures.ts'
 import type { ServiceStates } from '../uptime/services.ts'
 import type { StartQuery } from '../uptime/start-results.ts'
@@ -148,9 +147,7 @@ export function makeHandlers(deps: HandlerDeps): Handlers {
     routes,
     tokens: guard,
     rateLimits,
-    versionAt: makeVersionAt(secrets, (fnId, number) =>
-      versions.byId(versionRouteId(fnId, number)),
-    ),
+    versionAt: makeVersionAt(secrets, versions, exec.specs),
     // Only the node that receives a call chooses its version, so traffic is not split twice.
     invoker: tracing?.around(balancing.invoker, balancing.placementOf) ?? balancing.invoker,
     onFailure: (route, call, error) => history.recorder.failed(route, call, error.code),

@@ -65,6 +65,30 @@ test('a site opens after its version with a rule is gone, and cannot go back to 
   expect((await fnd.send('', 'GET /t/later/www/staff/pay.html')).status).toBe(404)
 })
 
+test('the URL of a version with a rule works only while the site is private', async () => {
+  using user = new InProcessWorkspace(fnd, site)
+  const deploy = 'deploy www --app shared --no-check'
+  await user.ok(`${deploy} --private`)
+  user.write({ 'www/.fndignore': 'staff\n' })
+  await user.ok(deploy)
+  user.write({ 'www/index.html': 'third' })
+  await user.ok(deploy)
+  const { id } = await user.json('fns inspect shared/www')
+  const { items } = JSON.parse((await fnd.send(fnd.root, `GET /fnd/v1/fns/${id}/versions`)).text)
+  const statusOf = async (token: string, number: number, file: string) => {
+    const { pathname } = new URL(
+      items.find((one: { version: number }) => one.version === number).url,
+    )
+    return (await fnd.send(token, `GET ${pathname.replace(/\/$/, '')}/${file}`)).status
+  }
+  expect(await statusOf(fnd.root, 1, 'staff/pay.html')).toBe(200)
+  await user.ok('fns update shared/www --no-private')
+  expect(await statusOf('', 1, 'staff/pay.html')).toBe(404)
+  expect(await statusOf('', 2, '')).toBe(200)
+  await user.ok('fns update shared/www --private')
+  expect(await statusOf(fnd.root, 1, 'staff/pay.html')).toBe(200)
+})
+
 test('a function behind a middleware stays private', async () => {
   using user = new InProcessWorkspace(fnd, {
     'package.json': '{}',

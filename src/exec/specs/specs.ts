@@ -3,6 +3,7 @@
 import { served } from '../../model/deploys/rollout.ts'
 import { imageServiceOf } from '../../model/images/service.ts'
 import { anyArchitecture } from '../../model/images/stored-image.ts'
+import type { WithDroppedRule } from '../../model/manifests/dropped-rule.ts'
 import { anyNode, nodeRangeOf } from '../../model/manifests/on-node.ts'
 import { serviceDefaults } from '../../model/manifests/service.ts'
 import { isFinished } from '../../model/services/finished.ts'
@@ -65,6 +66,11 @@ export class Specs {
   async isStaticOnceFetched(route: FnRoute): Promise<boolean> {
     if (this.#manifestOf(route) === undefined) await Promise.allSettled([this.fetch(route)])
     return this.isStatic(route)
+  }
+
+  /** Whether the code may be served only to callers with a credential. */
+  hasDroppedRule(route: FnRoute): boolean {
+    return (this.#manifestOf(route) as WithDroppedRule | undefined)?.droppedRule !== undefined
   }
 
   /** False for a service that has only workers. */
