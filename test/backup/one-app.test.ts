@@ -1,6 +1,6 @@
 /** `fnd restore --app`. The tests share one backup of an app that uses every kind of data. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from 'bun:test'
-import { mkdirSync, readdirSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { streamOf } from '../../src/base/streams/adapters.ts'
 import { parseRedisUrl, RedisConnection } from '../../src/cli/apps/redis-copy/connection.ts'
@@ -115,6 +115,16 @@ test('an app goes back to the backup, and is never seen in between', async () =>
   expect(await statusOf(fnd, '/t/blog/api')).toBe(200)
   expect(await user.fails('volumes cp shop/web:data/later later')).toContain('has no data/later')
   expect(readdirSync(TMPDIR)).toEqual([])
+})
+
+test.each(['SIGKILL', 'SIGHUP'] as const)('%s leaves no unpacked backup behind', async signal => {
+  const TMPDIR = join(user.dir, signal)
+  mkdirSync(TMPDIR)
+  const line = `restore fnd.backup --app shop --as ${signal.toLowerCase()} --yes`
+  const restoring = user.start(line, { env: { TMPDIR } })
+  await until(() => readdirSync(TMPDIR).some(dir => existsSync(join(TMPDIR, dir, 'data/store'))))
+  expect(await restoring.interrupt(signal)).toStartWith(signal)
+  await until(() => readdirSync(TMPDIR).length === 0)
 })
 
 test('replaced credentials stay, unless the older value is asked for', async () => {

@@ -13,7 +13,7 @@ import type { SavedApp, SecretTimes } from '../../../backup/one-app/saved-app.ts
 import { UnpackedBackup } from '../../../backup/one-app/unpacked-backup.ts'
 import { CliError } from '../../../base/cli-error.ts'
 import { FndError } from '../../../base/errors.ts'
-import { largeTmpDir } from '../../../base/files/scratch.ts'
+import { largeTmpDir, removeAfterExit } from '../../../base/files/scratch.ts'
 import { countOf } from '../../../base/format.ts'
 import { shellWord } from '../../../base/shell-word.ts'
 import { replicaGroupsOf, restoredGroupText } from '../../../model/services/replica-groups.ts'
@@ -79,6 +79,8 @@ export async function restoreApp(
   const isCopy = flags.as !== undefined
   await checkServer(client)
   const scratch = mkdtempSync(join(largeTmpDir(), 'fnd-restore-'))
+  // The unpacked backup has the secrets key, which must not outlast a command that is killed.
+  using _remover = removeAfterExit(scratch)
   using _ = terminal.interrupts.defer(() => rmSync(scratch, { recursive: true, force: true }))
   terminal.progress('unpacking the backup')
   await using backup = await UnpackedBackup.open(opened, join(scratch, 'data')).catch(
