@@ -3,7 +3,7 @@
  * batches can be in flight, so that an item need not wait for the round trips of earlier ones.
  */
 import type { TimerClock } from '../base/time/clock.ts'
-import type { Content } from '../store/queue/commands.ts'
+import type { AttemptEnd, Content } from '../store/queue/commands.ts'
 
 const itemsMax = 256
 const bytesMax = 512 * 1024
@@ -86,4 +86,11 @@ export class Batcher<Item> {
 /** What a request or response adds to an entry of the log. */
 export function inlineBytes(content: Content | undefined): number {
   return content === undefined ? 0 : content.head.length + content.body.length
+}
+
+/** What the result of an attempt adds to an entry of the log. */
+export function endBytes({ answer, followUps }: AttemptEnd): number {
+  let bytes = inlineBytes(answer)
+  for (const { request } of followUps) bytes += inlineBytes(request)
+  return bytes
 }

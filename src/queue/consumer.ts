@@ -19,7 +19,7 @@ import type { Queue } from '../store/queue/queue.ts'
 import type { FnRoute } from '../store/state/state.ts'
 import { Attempt, type AttemptDeps, type AttemptResult } from './attempt.ts'
 import { type AttemptResultDeps, endAfterBug, recordOfAttempt } from './attempt-result.ts'
-import { Batcher, inlineBytes } from './batcher.ts'
+import { Batcher, endBytes } from './batcher.ts'
 import type { Contents } from './contents.ts'
 import type { Grant } from './dispatch.ts'
 import { versionOf } from './envelope.ts'
@@ -66,7 +66,7 @@ export class QueueConsumer implements ConsumerPort, AsyncDisposable {
   readonly #reports = new Batcher<AttemptReport>({
     clock: systemClock,
     send: (reports, done) => void this.#report(reports).finally(done),
-    bytesOf: reportBytes,
+    bytesOf: ({ end }) => (end === undefined ? 0 : endBytes(end)),
     keyOf: ({ grant }) => grant.id,
   })
   #term = 0
@@ -310,10 +310,4 @@ function surveyed({ grant, attempt }: HeldGrant): Grant {
   if (attempt === undefined || !isRunning(attempt)) return grant
   const { fnId, orderKey } = attempt.row
   return { ...grant, running: { fnId, orderKey } }
-}
-
-function reportBytes({ end }: AttemptReport): number {
-  let bytes = inlineBytes(end?.answer)
-  for (const { request } of end?.followUps ?? []) bytes += inlineBytes(request)
-  return bytes
 }

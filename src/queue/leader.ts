@@ -1,6 +1,7 @@
 /** Runs one term's `Dispatch`: sends grants, records results, and detects lost nodes. */
 import { FndError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
+import { systemClock } from '../base/time/clock.ts'
 import { isLostFor } from '../cluster/lost-nodes.ts'
 import type { AttemptEnd } from '../store/queue/commands.ts'
 import { callsMax } from '../store/queue/entry.ts'
@@ -8,6 +9,7 @@ import type { Queue } from '../store/queue/queue.ts'
 import { never } from '../store/queue/rows.ts'
 import { Dispatch, type Grant, type Lease, type Placement } from './dispatch.ts'
 import { burstAt, nextLimit, unlimited } from './pacing/pace.ts'
+import { recordingTogether } from './pacing/paced-results.ts'
 import type { AttemptReport, ConsumerPort } from './ports.ts'
 
 export interface QueueLeaderDeps {
@@ -43,8 +45,11 @@ export class QueueLeader implements Disposable {
   readonly #dispatch: Dispatch
   readonly #peers = new Map<number, Peer>()
   readonly #stopListening: () => void
+  readonly #recordTogether: QueueLeaderDeps['record']
   #surveyedMs = 0
   #limit = unlimited
+  /** Whether the limit has cut the last burst short. */
+  #isHeldBack = false
   #isGrantDue = false
   #isCleaningUp = false
   #isDisposed = false
@@ -53,6 +58,7 @@ export class QueueLeader implements Disposable {
   constructor(deps: QueueLeaderDeps) {
     const { term, queue, placement, nodes } = deps
     this.#deps = deps
+    this.#recordTogether = recordingTogether(systemClock, deps.record)
     this.#dispatch = new Dispatch(term, queue, placement, Date.now())
     this.#stopListening = queue.onChange(({ offered, endedIds, isReset }) =>
       deps.guard(() => {
@@ -121,7 +127,8 @@ export class QueueLeader implements Disposable {
   }
 
   async #record(ended: ReadonlyMap<Lease, AttemptEnd>): Promise<void> {
-    if (ended.size > 0) await this.#deps.record([...ended.values()])
+    const record = this.#isHeldBack ? this.#recordTogether : this.#deps.record
+    if (ended.size > 0) await record([...ended.values()])
     for (const lease of ended.keys()) this.#dispatch.release(lease, 'recorded')
     this.#grantSoon()
   }
@@ -139,7 +146,9 @@ export class QueueLeader implements Disposable {
     this.#isGrantDue = false
     if (this.#isDisposed) return
     this.#deps.guard(() => {
-      const byNode = Map.groupBy(this.#dispatch.grant(Date.now(), max), lease => lease.node)
+      const granted = this.#dispatch.grant(Date.now(), max)
+      this.#isHeldBack = granted.length === max && burstAt(this.#limit).pauseMs > 0
+      const byNode = Map.groupBy(granted, lease => lease.node)
       for (const [node, leases] of byNode) void this.#send(node, leases)
       this.#grantSoon()
     })
