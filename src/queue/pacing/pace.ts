@@ -1,7 +1,7 @@
 /** Decides how fast the leader starts queued calls, from the pressure on the nodes. Pure. */
 
 /** The mean number of callers whom the busiest node may keep waiting. */
-const pressureMax = 0.07
+const pressureMax = 0.1
 /** However busy the nodes are, the queue advances at this rate. */
 const perSecondMin = 200
 const perSecondMax = 50_000

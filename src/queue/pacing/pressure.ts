@@ -9,7 +9,7 @@ const idleLatenessMs = 0.15
 /** The part of the measurements that is kept at each tick. */
 const decay = 0.6
 /** With fewer calls a second, this many are assumed, so that even one caller gets a response. */
-const perSecondMin = 14
+const perSecondMin = 20
 /** Ticks without a call, after which there is no pressure. */
 const idleTicksMin = 20
 

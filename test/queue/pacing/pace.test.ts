@@ -21,7 +21,7 @@ test('callers who are not delayed do not slow the queue', () => {
 
 test('the limit settles where the pressure is acceptable, from above and from below', () => {
   for (const from of [200, unlimited]) {
-    expect(settle(limit => (0.07 * limit) / 3000, from)).toBeCloseTo(3000)
+    expect(settle(limit => (0.1 * limit) / 3000, from)).toBeCloseTo(3000)
   }
 })
 
