@@ -62,6 +62,8 @@ export interface KeptWatch extends SuspendedWatch {
 const scansMax = 3
 /** After a longer scan, too much may have changed again for a short pause. */
 const shortScanMs = 500
+/** The same holds after a scan of this many changes, which an app that adds files keeps making. */
+const manyChanges = 200
 const pageBytesMax = 16 * 2 ** 20
 /** A watch that is passed on pays off in a smaller volume than one that each snapshot starts. */
 const keptWatchFilesMin = 100
@@ -86,6 +88,8 @@ export class Capture implements Disposable {
   #sizes: Captured['sizes'] = {}
   #watch: ChangeWatch | undefined
   #scanOfCopy: Scan | undefined
+  /** How many names and files the watch reported to the last scan. */
+  #changeCount = 0
   #isFrozen = false
 
   constructor(request: CaptureRequest) {
@@ -138,8 +142,8 @@ export class Capture implements Disposable {
       else this.#scanChanges()
       this.#followClusters()
       this.#writer.requireWritten()
-      const isReady = performance.now() - startMs < shortScanMs && !this.#needsWatch()
-      if (isReady || !this.#hasChanges()) break
+      const isShort = performance.now() - startMs < shortScanMs && this.#changeCount < manyChanges
+      if ((isShort && !this.#needsWatch()) || !this.#hasChanges()) break
     }
     return this.#hasChanges()
   }
@@ -239,6 +243,9 @@ export class Capture implements Disposable {
       this.#scanAll()
       return false
     }
+    this.#changeCount = changes.names
+      .values()
+      .reduce((sum, { size }) => sum + size, changes.inodes.size)
     this.#newScan({ watch, held: this.#clusters.heldPaths }).runOn(
       this.#files,
       selectPaths(this.#catalog, watch.topInode, changes),
