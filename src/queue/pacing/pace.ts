@@ -20,7 +20,8 @@ export interface Burst {
 /** The limit after a tick. `pressure` is the highest of any node that has synchronous calls. */
 export function nextLimit(limit: number, pressure: number | undefined): number {
   if (pressure === undefined) return unlimited
-  const factor = Math.min(1.15, Math.max(0.5, (pressureMax / pressure) ** 0.25))
+  // The pressure of one tick is noisy. Larger steps would swing between a full and an idle node.
+  const factor = Math.min(1.04, Math.max(0.5, (pressureMax / pressure) ** 0.1))
   return Math.max(perSecondMin, Math.min(perSecondMax, limit * factor))
 }
 
