@@ -8,7 +8,7 @@ import { callsMax } from '../store/queue/entry.ts'
 import type { Queue } from '../store/queue/queue.ts'
 import { never } from '../store/queue/rows.ts'
 import { Dispatch, type Grant, type Lease, type Placement } from './dispatch.ts'
-import { burstAt, nextLimit, RecentRate, unlimited } from './pacing/pace.ts'
+import { burstAt, nextLimit, unlimited } from './pacing/pace.ts'
 import { recordingTogether } from './pacing/paced-results.ts'
 import type { AttemptReport, ConsumerPort } from './ports.ts'
 
@@ -46,7 +46,6 @@ export class QueueLeader implements Disposable {
   readonly #peers = new Map<number, Peer>()
   readonly #stopListening: () => void
   readonly #recordTogether: QueueLeaderDeps['record']
-  readonly #grantRate = new RecentRate(performance.now())
   #surveyedMs = 0
   #limit = unlimited
   /** Whether the limit has cut the last burst short. */
@@ -89,8 +88,7 @@ export class QueueLeader implements Disposable {
     }
     const pressures = [this.#deps.pressure(), ...this.#peers.values().map(peer => peer.pressure)]
     const known = pressures.filter(pressure => pressure !== undefined)
-    const pressure = known.length === 0 ? undefined : Math.max(...known)
-    this.#limit = nextLimit(this.#limit, pressure, this.#grantRate.tick(performance.now()))
+    this.#limit = nextLimit(this.#limit, known.length === 0 ? undefined : Math.max(...known))
     this.#dispatch.wakeDue(Date.now())
     this.#grantSoon()
   }
@@ -149,7 +147,6 @@ export class QueueLeader implements Disposable {
     if (this.#isDisposed) return
     this.#deps.guard(() => {
       const granted = this.#dispatch.grant(Date.now(), max)
-      this.#grantRate.add(granted.length)
       this.#isHeldBack = granted.length === max && burstAt(this.#limit).pauseMs > 0
       const byNode = Map.groupBy(granted, lease => lease.node)
       for (const [node, leases] of byNode) void this.#send(node, leases)

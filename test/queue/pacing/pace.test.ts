@@ -1,17 +1,17 @@
 import { expect, test } from 'bun:test'
-import { burstAt, nextLimit, RecentRate, unlimited } from '../../../src/queue/pacing/pace.ts'
+import { burstAt, nextLimit, unlimited } from '../../../src/queue/pacing/pace.ts'
 import { Pressure, pressureFrom } from '../../../src/queue/pacing/pressure.ts'
 import { until } from '../../until.ts'
 
 /** The limit after ten seconds, if the pressure depends on it as given. */
 function settle(pressureAt: (limit: number) => number | undefined, from = unlimited): number {
   let limit = from
-  for (let tick = 0; tick < 200; tick++) limit = nextLimit(limit, pressureAt(limit), limit)
+  for (let tick = 0; tick < 200; tick++) limit = nextLimit(limit, pressureAt(limit))
   return limit
 }
 
 test('without synchronous calls there is no limit and no pause', () => {
-  expect(nextLimit(200, undefined, 0)).toBe(unlimited)
+  expect(nextLimit(200, undefined)).toBe(unlimited)
   expect(burstAt(unlimited).pauseMs).toBe(0)
 })
 
@@ -23,22 +23,6 @@ test('the limit settles where the pressure is acceptable, from above and from be
   for (const from of [200, unlimited]) {
     expect(settle(limit => (0.1 * limit) / 3000, from)).toBeCloseTo(3000)
   }
-})
-
-test('pressure lowers the limit from the real rate, and a low rate alone does not', () => {
-  expect(nextLimit(unlimited, 0.2, 3000)).toBeLessThan(4500)
-  expect(nextLimit(10_000, 0.05, 30)).toBeGreaterThan(10_000)
-})
-
-test('the recent rate follows a change within a second', () => {
-  const rate = new RecentRate(0)
-  const after = (fromMs: number, count: number) =>
-    Array.from({ length: 20 }, (_, tick) => {
-      rate.add(count)
-      return rate.tick(fromMs + 50 * (tick + 1))
-    }).at(-1)
-  expect(after(0, 200)).toBeCloseTo(4000)
-  expect(after(1000, 50)).toBeCloseTo(1000, -2)
 })
 
 test('a short delay slows the queue only beside many callers, and a long one beside any', () => {
