@@ -6,6 +6,7 @@
  *   volumes/<id>/<epoch>/scratch/        in a subvolume, files on their way into or out of it
  *   volumes/rescued/                     files of instances on their way into a volume
  *   volumes/scratch/<random>/            copies that are being built, read or deleted
+ *   volumes/scratch/<random>.moves       the renames that put such a copy into a volume
  *
  * On Btrfs, the directory of an epoch is a subvolume. No file can be renamed across its boundary.
  */
@@ -23,11 +24,13 @@ import type { Packs } from '../cluster/files/packs.ts'
 import type { StoredSnapshot, Volume } from '../model/volumes/volume.ts'
 import { isOnBtrfs } from '../store/disk/btrfs.ts'
 import { ballastBytesOf, spaceForVolumes } from '../store/disk/volume-space.ts'
+import { completeMoves, journalSuffix } from './copying/moves.ts'
 import type { Batch } from './copying/write-batch.ts'
 import type { CaptureOptions } from './deps.ts'
 import { isSubvolume } from './disk/btrfs.ts'
 import type { Captured } from './disk/capture.ts'
 import type { CheckoutRequest } from './disk/checkout.ts'
+import { replaceDirectory } from './disk/system.ts'
 import { VolumeThread } from './disk/thread-client.ts'
 import { whyExhausted } from './room/ballast.ts'
 import {
@@ -95,6 +98,7 @@ export class Directories implements Disposable {
     mkdirSync(scratch, { recursive: true, mode: 0o700 })
     fsyncDirSync(dataDir)
     this.isOnBtrfs = isOnBtrfs(this.root)
+    for (const path of this.#listScratch()) if (path.endsWith(journalSuffix)) this.#complete(path)
     for (const dir of this.#listScratch()) void this.#delete(dir)
   }
 
@@ -251,6 +255,16 @@ export class Directories implements Disposable {
     this.#watches[Symbol.dispose]()
     this.surveys[Symbol.dispose]()
     for (const thread of this.#threads) thread[Symbol.dispose]()
+  }
+
+  #complete(journal: string): void {
+    try {
+      completeMoves(journal, replaceDirectory)
+      this.#log.info('completed a copy into a volume that a crash had interrupted')
+    } catch (cause) {
+      const reason = (cause as Error).message
+      this.#log.error({ reason }, 'cannot complete a copy into a volume; restore its copy snapshot')
+    }
   }
 
   async #prepareEpochDir(dir: string): Promise<void> {

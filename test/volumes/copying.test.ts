@@ -1,7 +1,20 @@
 /** Copies and rescues never mix two databases. test/system/manual/rescue.test.ts has a real one. */
 import { expect, test } from 'bun:test'
-import { chmodSync, lstatSync, readdirSync, readFileSync, renameSync, symlinkSync } from 'node:fs'
-import { join } from 'node:path'
+import {
+  chmodSync,
+  copyFileSync,
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  symlinkSync,
+} from 'node:fs'
+import { dirname, join } from 'node:path'
+import { pino } from 'pino'
+import type { Packs } from '../../src/cluster/files/packs.ts'
+import { Directories } from '../../src/volumes/directories.ts'
 import { mergeInto } from '../../src/volumes/disk/merge.ts'
 import { replaceDirectory } from '../../src/volumes/disk/system.ts'
 import type { WireVolume } from '../../src/wire/volumes.ts'
@@ -51,6 +64,27 @@ test.each([
   expect(readTree(work.target)).toEqual({ ...filesOf('ä/db', names, 'new'), 'ä/upload': 'old' })
   expect(lstatSync(join(work.target, 'ä/db')).mode & 0o777).toBe(0o750)
 })
+
+test.each(['before', 'after'])(
+  'a copy that crashes %s a database is replaced is completed',
+  when => {
+    const copied = `a.txt ${postgres.replaceAll(/\S+/g, 'db/$&')} z.txt`
+    using work = prepare(filesOf('draft/x', copied, 'new'), `${copied} db/base/5/2 kept`)
+    const [journal, left] = [join(work.dir, 'journal'), join(work.dir, 'volumes/scratch/a.moves')]
+    mkdirSync(dirname(left), { recursive: true })
+    const crash = (from: Buffer, to: Buffer) => {
+      if (when === 'after') replaceDirectory(from, to)
+      copyFileSync(journal, left)
+      throw new Error('crashed')
+    }
+    const options = { replaceDirectory: crash, journal }
+    expect(() => mergeInto(join(work.dir, 'draft'), work.target, [], options)).toThrow('crashed')
+    expect(readTree(work.target)).toMatchObject({ 'a.txt': 'new', 'z.txt': 'old' })
+    using _started = new Directories(work.dir, {} as Packs, pino({ enabled: false }))
+    expect(readTree(work.target)).toEqual({ ...filesOf('', copied, 'new'), kept: 'old' })
+    expect([journal, left].filter(existsSync)).toEqual([])
+  },
+)
 
 test.each([
   ['x/a.conf x/base/5/2', []],

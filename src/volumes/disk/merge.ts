@@ -8,13 +8,18 @@ import {
   lstatSync,
   mkdirSync,
   readdirSync,
-  renameSync,
-  unlinkSync,
 } from 'node:fs'
 import { basename, join, parse, relative } from 'node:path'
 import { FndError } from '../../base/errors.ts'
 import { findLogSuffixes, isDatabase, sqliteLogSuffixes } from '../../base/files/sqlite-file.ts'
 import { DatabasePlan } from '../copying/database-plan.ts'
+import {
+  inodeAt,
+  type Move,
+  makeMoves,
+  type ReplaceDirectory,
+  withJournal,
+} from '../copying/moves.ts'
 import type { ChangedDatabase } from '../copying/outcome.ts'
 
 /** Deleted when a database is replaced, or SQLite would apply the old journals to the new file. */
@@ -29,7 +34,9 @@ export interface MergeOptions {
    * Replaces a database's directory. Set only for a volume: no snapshot has local files, so those
    * are never deleted.
    */
-  readonly replaceDirectory?: (from: Buffer, to: Buffer) => void
+  readonly replaceDirectory?: ReplaceDirectory
+  /** The file from which `completeMoves` can finish the merge after a crash. */
+  readonly journal?: string
 }
 
 export interface Merged {
@@ -68,8 +75,12 @@ export function mergeInto(
     mkdirSync(parent)
     copyOwner(options.keepsOwners ? base : source, parent)
   }
-  for (const suffix of ['', ...logs])
-    move(Buffer.from(from + suffix), Buffer.from(target + suffix), plan, options)
+  const moves = ['', ...logs].flatMap(suffix => [
+    ...prepareMoves(Buffer.from(from + suffix), Buffer.from(target + suffix), plan, options),
+  ])
+  const run = () => makeMoves(moves, options.replaceDirectory)
+  if (options.journal === undefined) run()
+  else withJournal(options.journal, moves, run)
   const databases = [...plan.replaced, ...plan.extended].map(([path, server]) => ({
     path: relative(to, Buffer.from(path, 'latin1').toString()),
     server,
@@ -134,26 +145,32 @@ function copyOwner(model: string | Buffer, path: string | Buffer): void {
   chmodSync(path, mode)
 }
 
-function move(from: Buffer, to: Buffer, plan: DatabasePlan, options: MergeOptions): void {
+/** Sets the owners and modes, and yields the renames. */
+function* prepareMoves(
+  from: Buffer,
+  to: Buffer,
+  plan: DatabasePlan,
+  options: MergeOptions,
+): Generator<Move> {
+  const move = { from: latin1Of(from), to: latin1Of(to), inode: inodeAt(from) }
   if (options.replaceDirectory && plan.replaced.has(latin1Of(to))) {
     // PostgreSQL checks the owner and mode of its directory. Only root can change the owner.
     const mayCopyOwner = [0, lstatSync(to).uid].includes(process.geteuid?.() ?? 0)
     if (!options.keepsOwners && mayCopyOwner) copyOwner(to, from)
-    options.replaceDirectory(from, to)
+    yield move
     return
   }
   if (kindOf(to) === 'directory') {
     if (options.keepsOwners) copyOwner(from, to)
     // In this order, a database comes before its own journals.
     for (const name of readdirSync(from, 'latin1').sort())
-      move(append(from, `/${name}`), append(to, `/${name}`), plan, options)
+      yield* prepareMoves(append(from, `/${name}`), append(to, `/${name}`), plan, options)
     return
   }
   const isFile = (path: Buffer) => lstatSync(path, { throwIfNoEntry: false })?.isFile()
   if (options.keepsReplacedOwners && isFile(from) && isFile(to)) copyOwner(to, from)
-  const obsolete = isDatabase(from) ? journalSuffixes.map(suffix => append(to, suffix)) : []
-  for (const path of [...obsolete, to]) if (kindOf(path) === 'other') unlinkSync(path)
-  renameSync(from, to)
+  const obsolete = isDatabase(from) ? journalSuffixes.map(suffix => move.to + suffix) : []
+  yield { ...move, obsolete: [...obsolete, move.to] }
 }
 
 /** Paths are bytes, because a name need not be UTF-8. */

@@ -24,6 +24,7 @@ import {
 import { layoutSetting, mountedDirsOf, volumeNameOf } from '../../model/volumes/volume-settings.ts'
 import { spaceForVolumes } from '../../store/disk/volume-space.ts'
 import type { WireVolume } from '../../wire/volumes.ts'
+import { journalSuffix } from '../copying/moves.ts'
 import { type CopyOutcome, isCopyOutcome } from '../copying/outcome.ts'
 import { giveToApp, keptOwnersFor } from '../copying/owners.ts'
 import {
@@ -339,7 +340,7 @@ export class OperatorCommands {
       if (!keepsOwners) await giveToApp(this.#service, name, scratch.dir, base)
       // A project's files include keys and configuration, whose modes servers check.
       const keepsReplacedOwners = !keepsOwners && existsSync(stateFileOf(base))
-      const options = { keepsOwners, keepsReplacedOwners }
+      const options = { keepsOwners, keepsReplacedOwners, journal: scratch.dir + journalSuffix }
       const { databases } = await dirs.run('mergeInto', scratch.dir, base, below, options)
       await dirs.run('syncFileSystem', base)
       return { databases, previous }
