@@ -58,8 +58,7 @@ export function makeVersionAt(
  */
 function checkMayBePublic(code: Code, version: FnRoute, isEarlier: boolean): void {
   if (code.hasDroppedRule(version)) {
-    const message =
-      'That version had an access rule, and is served only while it needs a credential'
+    const message = 'That version has files that an access rule protects, so it cannot be public'
     throw new FndError('fn-version-not-found', { message })
   }
   if (!isEarlier || code.isLocal(version)) return
